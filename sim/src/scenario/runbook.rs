@@ -161,4 +161,12 @@ pub(crate) enum RunbookEvent {
     DistantZone,
     CorrectedClocks,
     StalledDisk,
+    /// A node reported a peer as silent, and so had to report it as still to be compared.
+    SilentPeer,
+    /// A node that had noticed its isolation claimed to have caught up again.
+    CatchUpAfterIsolation,
+    /// A node that served, and had never been ready, took a connected, healthy peer for down.
+    StaleVerdict,
+    /// The acknowledged writes were read back at the end.
+    ReadBack,
 }

@@ -136,6 +136,53 @@ pub enum Sometimes {
     /// Full nodes did not evict a dead member.
     #[strum(serialize = "memory: eviction was suspended")]
     EvictionSuspended,
+    /// A delete of many absent keys and a present one added no tombstones beyond the hard limit.
+    #[strum(serialize = "memory: tombstones were capped")]
+    TombstonesCapped,
+    /// A journal recovered exactly its fsynced entries.
+    #[strum(serialize = "a journal was audited")]
+    JournalAudited,
+}
+
+/// The reasons for which a check does not apply. Each is counted, so that a sweep shows how often it is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
+pub enum Exemption {
+    #[strum(serialize = "exempt: no audit of a corrupted journal")]
+    CorruptedJournal,
+    #[strum(serialize = "exempt: no audit before a journal's first fsync")]
+    NoJournal,
+    #[strum(serialize = "exempt: no audit of a journal with unsynced survivors")]
+    JournalAheadOfLedger,
+    #[strum(serialize = "exempt: no final check of a node that has left")]
+    NodeLeft,
+    #[strum(serialize = "exempt: no scan under a low request limit")]
+    ScanOverRequestLimit,
+    #[strum(serialize = "exempt: no full cluster after a change of limits or of the ring")]
+    ChangedBeforeFull,
+    #[strum(serialize = "exempt: no full cluster after a failed fill")]
+    FillFailed,
+    #[strum(serialize = "exempt: no cap on tombstones below the hard limit")]
+    BelowHardLimit,
+    #[strum(serialize = "exempt: no cap on tombstones shown by a failed delete")]
+    DeleteFailed,
+    #[strum(serialize = "exempt: no drain of a read that did not wait")]
+    ReadDidNotWait,
+    #[strum(serialize = "exempt: no reply from a process that may be fenced")]
+    SilentCopy,
+    #[strum(serialize = "exempt: no reply to an upgrade probe during the faults")]
+    SilentUnderFaults,
+    #[strum(serialize = "exempt: no capacity step after a refusal")]
+    CapacityStepRefused,
+    #[strum(serialize = "exempt: no newest ring without a majority")]
+    OldRingInMinority,
+    #[strum(serialize = "exempt: no readiness of a minority that may be starting")]
+    StartingInMinority,
+    #[strum(serialize = "exempt: no reply to a command in a disturbed cluster")]
+    UnansweredCommand,
+    #[strum(serialize = "exempt: no service from a cluster that may be full")]
+    MayBeFull,
+    #[strum(serialize = "exempt: no final read of a cluster that stays blocked")]
+    BlockedForGood,
 }
 
 /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.

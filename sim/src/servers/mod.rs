@@ -54,6 +54,7 @@ pub use self::{
     coverage::gates,
 };
 use self::{
+    checks::Complaint,
     cluster::Cluster,
     coverage::Sometimes,
     faults::Faults,
@@ -243,7 +244,7 @@ impl<'a> Run<'a> {
         for node in 1..=setup.nodes {
             self.cluster.add_founder(node);
         }
-        self.until("serve after startup", || self.read_failure()).await?;
+        self.until("serve after startup", || self.check_reads()).await?;
         self.begin_upgrade().await
     }
 
@@ -251,15 +252,15 @@ impl<'a> Run<'a> {
     async fn await_convergence(&self, operator: &JoinHandle<()>) -> Result<u64, Violation> {
         let healed = Instant::now();
 
-        self.until("finish its ring changes", || self.operator.pending_change()).await?;
-        self.until("record a new address", || self.stale_address()).await?;
+        self.until("finish its ring changes", || self.operator.check_changes_complete()).await?;
+        self.until("record a new address", || self.check_new_address()).await?;
         self.finish_upgrade().await?;
-        self.until("free expired values", || self.node_above_limit()).await?;
+        self.until("free expired values", || self.check_below_limits()).await?;
         operator.abort();
 
-        self.until("serve after healing", || self.read_failure()).await?;
-        self.until("converge", || self.divergence()).await?;
-        self.until("accept writes", || self.write_failure(&[])).await?;
+        self.until("serve after healing", || self.check_reads()).await?;
+        self.until("converge", || self.check_agreement()).await?;
+        self.until("accept writes", || self.check_writes(&[])).await?;
         Ok(u64::try_from(healed.elapsed().as_micros()).expect("a run's duration fits in u64"))
     }
 
@@ -269,7 +270,7 @@ impl<'a> Run<'a> {
             self.until("serve reads at QUORUM", || self.audit(node)).await?;
         }
 
-        self.until("serve every client behavior", || self.unanswered_behavior()).await?;
+        self.until("serve every client behavior", || self.check_behaviors()).await?;
         self.check_scans().await?;
         if let Some(oracle) = oracle {
             self.finish_oracle(oracle).await?;
@@ -308,7 +309,7 @@ impl<'a> Run<'a> {
 
         let Some(is_graceful) = oracle.draw_restart() else { return Ok(()) };
         self.cluster.restart_all(is_graceful).await;
-        self.until("serve after a restart", || self.read_failure()).await?;
+        self.until("serve after a restart", || self.check_reads()).await?;
         oracle.read_back().await
     }
 
@@ -319,9 +320,9 @@ impl<'a> Run<'a> {
             return Ok(());
         }
 
-        self.until("serve after healing", || self.read_failure()).await?;
+        self.until("serve after healing", || self.check_reads()).await?;
         self.faults.isolate(cut_off);
-        self.until("serve while a minority is cut off", || self.write_failure(cut_off)).await?;
+        self.until("serve while a minority is cut off", || self.check_writes(cut_off)).await?;
         self.faults.reconnect(cut_off);
         self.recorder.sometimes(Sometimes::ServedWithoutSome);
         Ok(())
@@ -346,17 +347,17 @@ impl<'a> Run<'a> {
         self.recorder.record(Happened::Phase(name));
     }
 
-    /// Polls `missing`, which describes what is still wrong, until it returns `None`. A timeout is a liveness violation.
-    async fn until<W: Future<Output = Option<String>>>(
+    /// Repeats a check until it passes. A timeout is a liveness violation.
+    async fn until<W: Future<Output = Result<(), Complaint>>>(
         &self,
         goal: &str,
-        missing: impl Fn() -> W,
+        check: impl Fn() -> W,
     ) -> Result<(), Violation> {
         let deadline = Instant::now()
             + SERVES_WITHIN
             + Duration::from_millis(self.scenario.converge_within_ms);
 
-        while let Some(complaint) = missing().await {
+        while let Err(complaint) = check().await {
             if Instant::now() >= deadline {
                 let message = format!("the cluster failed to {goal}: {complaint}");
                 return Err(Violation::new("liveness", message));

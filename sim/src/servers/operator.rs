@@ -19,6 +19,7 @@ use madsim::time::{Instant, sleep, sleep_until};
 use serde_json::Value;
 
 use super::{
+    checks::{Complaint, require},
     client::{Connection, reply_parser::Reply},
     cluster::{Cluster, refusals::is_for_memory},
     coverage::Sometimes,
@@ -241,21 +242,21 @@ impl Operator {
         Connection::open(server, &self.recorder, self.client_timeout).await?.request(parts).await
     }
 
-    /// Returns why the ring changes are not complete on every node, or `None` if they are.
-    pub async fn pending_change(&self) -> Option<String> {
+    /// Checks that the ring changes are complete on every node.
+    pub async fn check_changes_complete(&self) -> Result<(), Complaint> {
         let mut epochs = Vec::new();
         for node in self.cluster.nodes() {
             let parsed = match self.request(node, &["RING"]).await {
                 Some(Reply::Bulk(text)) => serde_json::from_str::<Value>(&text).ok(),
                 _ => None,
             };
-            let Some(ring) = parsed else { return Some(format!("n{node} does not report a ring")) };
+            let Some(ring) = parsed else { return Err(format!("n{node} does not report a ring")) };
 
             if ring["joint"] != Value::Bool(false) {
-                return Some(format!("n{node} is on a joint ring: {}", ring["epoch"]));
+                return Err(format!("n{node} is on a joint ring: {}", ring["epoch"]));
             }
             if ring["awaits_zones"] == Value::Bool(true) {
-                return Some(format!("n{node} has not applied its zone"));
+                return Err(format!("n{node} has not applied its zone"));
             }
 
             let members = ring["members"].as_array().cloned().unwrap_or_default();
@@ -264,13 +265,13 @@ impl Operator {
             if let Some(leaver) =
                 self.leavers().iter().find(|candidate| is_member(candidate.member))
             {
-                return Some(format!("n{} is still a member according to n{node}", leaver.member));
+                return Err(format!("n{} is still a member according to n{node}", leaver.member));
             }
             epochs.push(ring["epoch"].clone());
         }
 
         let is_same = epochs.windows(2).all(|two| two[0] == two[1]);
-        (!is_same).then(|| format!("the nodes are on rings {epochs:?}"))
+        require(is_same, || format!("the nodes are on rings {epochs:?}"))
     }
 }
 

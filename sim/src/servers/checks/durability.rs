@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::Path, time::Instant};
 
 use harness::{
     Violation,
-    low_level::{disk::Disk, world::INVARIANT},
+    low_level::{disk::Disk, tally::Topic, world::INVARIANT},
 };
 use kv::{
     core::{
@@ -24,11 +24,14 @@ use kv::{
     server::{FsyncedBatch, fsynced, member_dirs, synced_files},
 };
 
-use super::compatibility::Compatibility;
+use super::{Complaint, compatibility::Compatibility};
 use crate::{
     adapter::{disk::SimDisk, journal::journals_equivalent},
     properties::{catalog::Guarantee, durability::copies},
-    servers::recorder::Exposure,
+    servers::{
+        coverage::{Exemption, Sometimes},
+        recorder::{Exposure, Recorder},
+    },
 };
 
 /// The durable contents of one journal.
@@ -196,32 +199,56 @@ impl Ledger {
         Err(Violation::new("P10", message).about(&exposure.key))
     }
 
-    /// Describes what the journals in a data directory would lose of their fsynced entries if the power failed now.
-    pub fn loss(&self, data: &Path, settings: Settings) -> Option<String> {
+    /// Checks that the journal in a data directory would recover its fsynced entries if the power failed now.
+    pub fn check_recovery(
+        &self,
+        data: &Path,
+        settings: Settings,
+        recorder: &Recorder,
+    ) -> Result<(), Complaint> {
+        // A process that has just started may have created neither its directory nor its journal.
+        let mut journals = if data.exists() {
+            member_dirs(data)
+                .map_err(|error| format!("its directory would be unreadable: {error:#}"))?
+        } else {
+            Vec::new()
+        };
+        let Some((_member, dir)) = journals.pop() else {
+            recorder.exempt(Exemption::NoJournal);
+            return Ok(());
+        };
+
         // Recovery writes to the journal, so it runs on a copy.
-        let (_member, dir) = member_dirs(data).ok()?.pop()?;
+        let files = synced_files(&dir)
+            .map_err(|error| format!("its journal would be unreadable: {error}"))?;
         let disk = Disk::default();
-        for (name, bytes) in synced_files(&dir).ok()? {
+        for (name, bytes) in files {
             let written = disk.create(&name).and_then(|file| file.write_at(0, &bytes));
             written.expect("a disk without faults accepts writes");
         }
 
         let mut entries = Vec::new();
         let id_if_empty = 0;
-        let log = match Log::open(SimDisk(disk), settings, id_if_empty, |entry| entries.push(entry))
-        {
-            Ok(log) => log,
-            Err(error) => return Some(format!("its journal would not open: {error}")),
-        };
+        let log = Log::open(SimDisk(disk), settings, id_if_empty, |entry| entries.push(entry))
+            .map_err(|error| format!("its journal would not open: {error}"))?;
 
-        let durable = self.journals.get(&log.directory_id())?;
+        let Some(durable) = self.journals.get(&log.directory_id()) else {
+            recorder.exempt(Exemption::NoJournal);
+            return Ok(());
+        };
         // Unsynced batches that survived an earlier power failure enter the ledger only when the node restarts.
         if log.last() > durable.last_batch {
-            return None;
+            recorder.exempt(Exemption::JournalAheadOfLedger);
+            return Ok(());
         }
-        if log.last() == durable.last_batch && journals_equivalent(&entries, &durable.entries) {
-            return None;
+
+        if log.last() < durable.last_batch || !journals_equivalent(&entries, &durable.entries) {
+            return Err(format!(
+                "it would not recover its {} fsynced entries",
+                durable.entries.len()
+            ));
         }
-        Some(format!("it would not recover its {} fsynced entries", durable.entries.len()))
+        recorder.count(Topic::Event, <&str>::from(Sometimes::JournalAudited));
+        Ok(())
     }
 }

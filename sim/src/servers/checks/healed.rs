@@ -1,7 +1,6 @@
 //! The reads and writes that a healed cluster must serve.
 //!
-//! Most checks return a *complaint*: a description of what is still wrong, or `None` if they pass. The run polls them
-//! until they pass. A *scratch* recorder keeps their commands out of the history.
+//! The run repeats each check until it passes. A *scratch* recorder keeps their commands out of the history.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -9,11 +8,13 @@ use harness::Outcome;
 use kv::core::quorum::Level;
 use strum::VariantArray as _;
 
+use super::{Complaint, require};
 use crate::{
     scenario::Action,
     servers::{
         FINAL_WRITE_KEY, Run,
         client::{Connection, behavior::Behavior},
+        coverage::Exemption,
         recorder::ANSWERED,
     },
     system::Done,
@@ -63,24 +64,24 @@ impl Run<'_> {
         true
     }
 
-    /// Describes a node that fails a read at ALL, if any.
-    pub(in crate::servers) async fn read_failure(&self) -> Option<String> {
+    /// Checks that every node serves a read at ALL.
+    pub(in crate::servers) async fn check_reads(&self) -> Result<(), Complaint> {
         for node in self.cluster.nodes() {
             if self.get(node, &["is it there?".into()], Level::All).await.is_none() {
-                return Some(format!("n{node} does not serve reads"));
+                return Err(format!("n{node} does not serve reads"));
             }
         }
-        None
+        Ok(())
     }
 
-    /// Describes two nodes that return different values at ONE, if any.
-    pub(in crate::servers) async fn divergence(&self) -> Option<String> {
+    /// Checks that all nodes return the same values at ONE.
+    pub(in crate::servers) async fn check_agreement(&self) -> Result<(), Complaint> {
         let keys = self.keys();
         let mut first = None;
 
         for node in self.cluster.nodes() {
             let Some(values) = self.get(node, &keys, Level::One).await else {
-                return Some(format!("n{node} does not serve reads"));
+                return Err(format!("n{node} does not serve reads"));
             };
 
             // Every node is compared with the first.
@@ -89,13 +90,13 @@ impl Run<'_> {
                 let found = &values[index];
                 let expected = &first_values[index];
                 if found != expected {
-                    return Some(format!(
+                    return Err(format!(
                         "{key:?} is {found:?} at n{node} but {expected:?} at n{first_node}"
                     ));
                 }
             }
         }
-        None
+        Ok(())
     }
 
     /// Returns the keys of the scenario's operations, sorted and without duplicates.
@@ -104,8 +105,8 @@ impl Run<'_> {
         keys.collect::<BTreeSet<String>>().into_iter().collect()
     }
 
-    /// Describes a node that fails a write at ALL, if any. If some nodes are `cut_off`, checks the others at QUORUM.
-    pub(in crate::servers) async fn write_failure(&self, cut_off: &[u32]) -> Option<String> {
+    /// Checks that every node accepts a write at ALL. If some nodes are `cut_off`, checks the others at QUORUM.
+    pub(in crate::servers) async fn check_writes(&self, cut_off: &[u32]) -> Result<(), Complaint> {
         let level = if cut_off.is_empty() { Level::All } else { Level::Quorum };
 
         for node in self.cluster.nodes().into_iter().filter(|node| !cut_off.contains(node)) {
@@ -120,15 +121,16 @@ impl Run<'_> {
             let data = scratch.take();
             let outcome = data.history.first().map(|op| op.outcome.clone());
             if outcome != Some(SUCCEEDED) {
-                return Some(format!("a write at n{node} failed: {outcome:?}"));
+                return Err(format!("a write at n{node} failed: {outcome:?}"));
             }
         }
-        None
+        Ok(())
     }
 
-    /// Describes a client behavior that misses replies, if any. Under load, that would look like a fault.
-    pub(in crate::servers) async fn unanswered_behavior(&self) -> Option<String> {
-        let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node))?;
+    /// Checks that every client behavior gets its replies. Under load, a missing one would look like a fault.
+    pub(in crate::servers) async fn check_behaviors(&self) -> Result<(), Complaint> {
+        let server = self.cluster.nodes().into_iter().find_map(|node| self.cluster.server(node));
+        let server = server.ok_or("no node serves")?;
 
         // A half-closed client's reply often wins the race against the end of the stream, so one success proves little.
         let repeats = [Behavior::HalfClosed; 10];
@@ -141,31 +143,36 @@ impl Run<'_> {
             }
 
             if !is_answered {
-                return Some(format!("n{} does not reply to a {behavior:?} client", server.member));
+                return Err(format!("n{} does not reply to a {behavior:?} client", server.member));
             }
         }
-        None
+        Ok(())
     }
 
-    /// Logs all sections of one node's INFO, so that a field that depends on the real host makes two logs differ. Returns a
-    /// complaint if there is no reply.
-    pub(in crate::servers) async fn log_info(&self) -> Option<String> {
-        let node = *self.cluster.nodes().first()?;
+    /// Logs all sections of one node's INFO, so that a field that depends on the real host makes two logs differ.
+    pub(in crate::servers) async fn log_info(&self) -> Result<(), Complaint> {
+        let node = *self.cluster.nodes().first().ok_or("no node is left")?;
         let info = self.text(node, &["INFO", "everything"]).await;
         if !info.starts_with("# Server") {
-            return Some(format!("n{node} replies {info:?}"));
+            return Err(format!("n{node} replies {info:?}"));
         }
 
         for section in info.trim_end().split("\r\n\r\n") {
             self.recorder.log(format!("n{node} INFO {}", section.replace("\r\n", " ")));
         }
-        None
+        Ok(())
     }
 
-    /// Adds final reads at a node to the history. Returns a complaint if any fails.
-    pub(in crate::servers) async fn audit(&self, node: u32) -> Option<String> {
+    /// Adds final reads at a node to the history. All must succeed.
+    pub(in crate::servers) async fn audit(&self, node: u32) -> Result<(), Complaint> {
+        // A leaving node may have exited since the last attempt.
+        if !self.cluster.nodes().contains(&node) {
+            self.recorder.exempt(Exemption::NodeLeft);
+            return Ok(());
+        }
+
         let before = self.recorder.operations();
-        let server = self.cluster.server(node)?;
+        let server = self.cluster.server(node).ok_or_else(|| format!("n{node} does not serve"))?;
         let keys = self.keys();
 
         let opened = Connection::open(server, &self.recorder, self.read_timeout(&keys)).await;
@@ -174,6 +181,6 @@ impl Run<'_> {
         }
 
         let answered = self.recorder.answered_since(before);
-        (answered < keys.len()).then(|| format!("n{node} served only {answered} reads"))
+        require(answered >= keys.len(), || format!("n{node} served only {answered} reads"))
     }
 }

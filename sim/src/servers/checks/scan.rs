@@ -23,7 +23,7 @@ use crate::{
     servers::{
         AMPLE_IN_FLIGHT, FINAL_WRITE_KEY, POLL_INTERVAL, PROBE_PREFIX, Run,
         client::{Connection, reply_parser::Reply},
-        coverage::Sometimes,
+        coverage::{Exemption, Sometimes},
         oracle,
     },
 };
@@ -149,8 +149,12 @@ impl Run<'_> {
             }
 
             // A leaving node may have exited since the last attempt.
-            let has_exited = self.cluster.server(node).is_none();
-            if has_exited || is_over_request_limit(reply.as_ref(), max_in_flight) {
+            if !self.cluster.nodes().contains(&node) {
+                self.recorder.exempt(Exemption::NodeLeft);
+                return Ok(());
+            }
+            if is_over_request_limit(reply.as_ref(), max_in_flight) {
+                self.recorder.exempt(Exemption::ScanOverRequestLimit);
                 return Ok(());
             }
             sleep(POLL_INTERVAL).await;

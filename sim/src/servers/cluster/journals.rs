@@ -5,7 +5,7 @@ use std::sync::MutexGuard;
 use harness::Violation;
 
 use super::Cluster;
-use crate::servers::checks::durability::Ledger;
+use crate::servers::{checks::durability::Ledger, coverage::Exemption};
 
 impl Cluster {
     /// Returns the ledger, with all fsyncs so far.
@@ -29,11 +29,12 @@ impl Cluster {
 
         // A journal that a fault has corrupted is expected to lose entries.
         if self.outages(node, |outages| outages.is_corrupted) {
+            self.recorder.exempt(Exemption::CorruptedJournal);
             return;
         }
 
-        let loss = self.ledger().loss(&data, journal.settings());
-        if let Some(loss) = loss {
+        let recovery = self.ledger().check_recovery(&data, journal.settings(), &self.recorder);
+        if let Err(loss) = recovery {
             let message = format!("if n{node} lost power now, {loss}");
             self.recorder.violated(Violation::new("P10", message));
         }

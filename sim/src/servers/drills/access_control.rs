@@ -22,8 +22,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::{REACTION_TIMEOUT, expect, process::DrillProcess, violated};
 use crate::servers::{
     Run,
+    checks::{Complaint, require},
     client::reply_parser::{Reply, command, take},
     cluster::client_address,
+    oracle::errors::{code, is_transient},
 };
 
 /// The ACL file. `admin` may do anything, `reader` may read every key, and `app` may read and write the keys `app:*`.
@@ -70,10 +72,9 @@ fn login(user: &str) -> Words {
     words(&format!("AUTH {user} {user}-password"))
 }
 
-/// Returns the code of an error about access.
-fn denial(reply: &Reply) -> Option<&'static str> {
-    let Reply::Error(error) = reply else { return None };
-    ["NOAUTH", "NOPERM", "WRONGPASS"].into_iter().find(|code| error.starts_with(code))
+/// Returns the code of an error, unless a lack of time or capacity explains it.
+fn denial(reply: &Reply) -> Option<&str> {
+    code(reply).filter(|_| !is_transient(reply))
 }
 
 /// Draws a command for a connection on which `user` is logged in. Updates `user` if the command logs in or out.
@@ -197,7 +198,7 @@ impl Run<'_> {
 
         let _process = DrillProcess::start(&self.network, node, settings, options);
         self.recorder.narrate("fault", format!("n{node} restarts with --acl-file"));
-        expect(async || unserved(node).await).await?;
+        expect(async || check_admin_served(node).await).await?;
 
         self.check_pipelines(node).await?;
         check_reload(node, &file).await?;
@@ -244,14 +245,16 @@ impl Run<'_> {
     }
 }
 
-/// Complains unless the node serves an administrator's new connection.
-async fn unserved(node: u32) -> Option<String> {
+/// Checks that the node serves an administrator's new connection.
+async fn check_admin_served(node: u32) -> Result<(), Complaint> {
     let replies = match Client::connect(node).await {
         Ok(mut client) => client.send(&[login("admin"), words("PING")]).await,
         Err(_) => Vec::new(),
     };
     let is_served = replies.get(1) == Some(&Reply::Simple("PONG".into()));
-    (!is_served).then(|| format!("access control: n{node} replies {replies:?} to an administrator"))
+    require(is_served, || {
+        format!("access control: n{node} replies {replies:?} to an administrator")
+    })
 }
 
 /// Checks that `ACL LOAD` revokes a command from an open connection, and closes that of a disabled user.
@@ -263,16 +266,23 @@ async fn check_reload(node: u32, file: &Path) -> Result<(), Violation> {
 
     // The rules extend the last line, which is that of `app`. The first file is invalid, and must change nothing.
     let get = words(&format!("GET {APP_KEY}"));
-    for (more_rules, denial) in [(" -get bogus", None), (" -get", Some("NOPERM"))] {
+    let load = words("ACL LOAD");
+    let reloads = [
+        (" -get bogus", denied(load.clone(), "ERR"), allowed(get.clone())),
+        (" -get", allowed(load), denied(get, "NOPERM")),
+    ];
+    for (more_rules, load, get) in reloads {
         fs::write(file, USERS.to_string() + more_rules).expect("the file is writable");
-        admin.check(&[allowed(words("ACL LOAD"))]).await?;
-        app.check(&[Step { words: get.clone(), denial }]).await?;
+        admin.check(&[load]).await?;
+        app.check(&[get]).await?;
     }
 
     fs::write(file, USERS.to_string() + " off").expect("the file is writable");
     admin.check(&[allowed(words("ACL LOAD"))]).await?;
+    let sent = Instant::now();
     match app.send(&[words("PING")]).await.as_slice() {
-        [] => Ok(()),
+        [] if sent.elapsed() < REACTION_TIMEOUT => Ok(()),
+        [] => Err(violated("access control: a disabled user's connection stays open".into())),
         replies => Err(violated(format!("access control: a disabled user gets {replies:?}"))),
     }
 }
@@ -298,9 +308,7 @@ async fn check_idle_connections(node: u32, connections: usize) -> Result<(), Vio
     for _ in 0..connections {
         idle.push(Client::connect(node).await?);
     }
-    if let Some(complaint) = unserved(node).await {
-        return Err(violated(complaint));
-    }
+    check_admin_served(node).await.map_err(violated)?;
 
     for Client { stream, input } in &mut idle {
         if timeout(REACTION_TIMEOUT, stream.read_buf(input)).await.is_err() {

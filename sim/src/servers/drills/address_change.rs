@@ -12,6 +12,7 @@ use madsim::time::sleep;
 use super::{cloned_disk::copy_directory, expect, process::DrillProcess, violated};
 use crate::servers::{
     Run,
+    checks::require,
     cluster::{client_address, peer_address},
     eligibility::durability_delay,
 };
@@ -80,7 +81,7 @@ impl Run<'_> {
         self.recorder.narrate("fault", format!("a copy of n{node} claims to have moved again"));
 
         let complaint = || format!("a copy of the running n{node} at a new address is not fenced");
-        expect(async || (!copy.is_fenced()).then(complaint)).await?;
+        expect(async || require(copy.is_fenced(), complaint)).await?;
         if original.is_running() {
             self.await_addresses(&machines).await
         } else {
@@ -95,16 +96,16 @@ impl Run<'_> {
                 let info = self.text(*machine, &["INFO", "node", "peers"]).await;
                 let mut lines = machines.iter().map(|(other, at)| info_line(*id, *other, *at));
                 if let Some(line) = lines.find(|line| !info.contains(line)) {
-                    return Some(format!("after the move, INFO of n{id} lacks {:?}", line.trim()));
+                    return Err(format!("after the move, INFO of n{id} lacks {:?}", line.trim()));
                 }
 
                 let found = self.text(*machine, &["GET", KEY]).await;
                 // Without a bound on the time until a write is durable, the restarts may have lost it.
                 if found != KEY && durability_delay(self.scenario).is_some() {
-                    return Some(format!("after the move, n{id} reads {found:?}"));
+                    return Err(format!("after the move, n{id} reads {found:?}"));
                 }
             }
-            None
+            Ok(())
         })
         .await
     }

@@ -1,6 +1,6 @@
 //! The data that fills a cluster. It is spread evenly over the slots, as the capacity rule assumes.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use harness::Violation;
 use kv::core::{
@@ -76,25 +76,15 @@ impl Ballast {
             mset.extend(batch.iter().flat_map(|key| [key.name.as_str(), &value]));
             let commands = [vec!["CONSISTENCY", "WRITE", &level], mset];
 
-            // `expect` retries while the closure returns a complaint. The first reply is that to CONSISTENCY.
-            let is_full = Cell::new(false);
-            expect(async || {
-                let Some(mut connection) = run.connect(via, run.timeout).await else {
-                    return Some(format!("n{via} does not accept connections"));
-                };
-                let replies = connection.pipeline(&commands).await;
-                match replies.as_deref() {
-                    Some([_, Reply::Simple(_)]) => None,
-                    Some([_, Reply::Error(error)]) if error.starts_with("OOM ") => {
-                        is_full.set(true);
-                        None
-                    }
-                    _ => Some(format!("n{via} does not accept the ballast: {replies:?}")),
-                }
+            // The first reply is that to CONSISTENCY.
+            let is_stored = expect(async || match &run.replies(via, &commands).await?[1] {
+                Reply::Simple(_) => Ok(true),
+                Reply::Error(error) if error.starts_with("OOM ") => Ok(false),
+                reply => Err(format!("n{via} does not accept the ballast: {reply:?}")),
             })
             .await?;
 
-            if !is_full.get() {
+            if is_stored {
                 ballast.keys.extend_from_slice(batch);
             }
         }
@@ -107,8 +97,7 @@ impl Ballast {
         held.count() as u64 * BALLAST_RECORD_BYTES
     }
 
-    /// Checks through the node `via` that no key is lost. The node must reply, but an error passes, because the replicas
-    /// of a batch may be down.
+    /// Checks through the node `via` that no key is lost. The cluster must be healthy: a read that fails is repeated.
     pub(in crate::servers) async fn read_back(
         &self,
         run: &Run<'_>,
@@ -119,10 +108,13 @@ impl Ballast {
             exists.extend(batch.iter().map(|key| key.name.as_str()));
             let commands = [vec!["CONSISTENCY", "READ", "QUORUM"], exists];
 
-            let replies = run.await_replies(via, &commands).await?;
-            if let [_, Reply::Integer(found)] = &replies[..]
-                && *found as usize != batch.len()
-            {
+            let found = expect(async || match &run.replies(via, &commands).await?[1] {
+                Reply::Integer(found) => Ok(*found),
+                reply => Err(format!("n{via} does not read the ballast: {reply:?}")),
+            })
+            .await?;
+
+            if found as usize != batch.len() {
                 let message = format!("lost keys: n{via} finds {found} of {}", batch.len());
                 return Err(violated(message));
             }

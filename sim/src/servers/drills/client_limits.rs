@@ -14,6 +14,7 @@ use tokio::io::AsyncWriteExt as _;
 use super::{REACTION_TIMEOUT, expect, process::DrillProcess};
 use crate::servers::{
     Run,
+    checks::{Complaint, require},
     client::{
         Connection,
         reply_parser::{Reply, command},
@@ -24,6 +25,8 @@ use crate::servers::{
 const MAX_CLIENTS: usize = 3;
 /// The bytes for all clients. One command may take an eighth.
 const CLIENT_MEMORY: usize = 512 * 1024;
+/// The start of the error for a command that is larger than that.
+const OVERSIZED_ERROR: &str = "ERR command exceeds the limit";
 /// The timeout of a command that takes several round trips to send.
 const LARGE_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -40,10 +43,10 @@ impl Run<'_> {
             .narrate("fault", format!("n{node} restarts with --max-clients {MAX_CLIENTS}"));
         self.await_full_mesh().await?;
 
-        expect(async || self.limit_violation(node).await).await?;
+        expect(async || self.check_limits(node).await).await?;
         Self::expect_flood_disconnected(node).await?;
         // The closed connections must have released their capacity.
-        expect(async || self.limit_violation(node).await).await
+        expect(async || self.check_limits(node).await).await
     }
 
     /// Checks that a node disconnects a client whose unread replies exceed the memory limit.
@@ -56,18 +59,18 @@ impl Run<'_> {
 
         // The flood may need several attempts. Until the node notices that the other clients have left, it replies to
         // this one with short errors, which take little memory.
-        let kept = async || {
-            let send =
-                async { TcpStream::connect(client_address(node)).await?.write_all(&flood).await };
-            let sent = timeout(REACTION_TIMEOUT, send).await;
+        let check_closed = async || {
+            let connected = TcpStream::connect(client_address(node)).await;
+            let mut stream = connected.map_err(|error| format!("n{node}: {error}"))?;
+            let sent = timeout(REACTION_TIMEOUT, stream.write_all(&flood)).await;
             let is_closed = sent.is_ok_and(|written| written.is_err());
-            (!is_closed).then(|| format!("n{node} keeps a client that exceeds the memory limit"))
+            require(is_closed, || format!("n{node} keeps a client that exceeds the memory limit"))
         };
-        expect(kept).await
+        expect(check_closed).await
     }
 
-    /// Fills the node's connections, and describes the first wrong reply.
-    async fn limit_violation(&self, node: u32) -> Option<String> {
+    /// Fills the node's connections, and checks the reply on each.
+    async fn check_limits(&self, node: u32) -> Result<(), Complaint> {
         let scratch = self.recorder.scratch();
         let mut open = Vec::new();
         let oversized = ".".repeat(CLIENT_MEMORY / 4);
@@ -85,26 +88,32 @@ impl Run<'_> {
             let Some(mut connection) =
                 Connection::open(server, &scratch, LARGE_COMMAND_TIMEOUT).await
             else {
-                return Some(format!("n{node} does not accept connections"));
+                return Err(format!("n{node} does not accept connections"));
             };
 
             // The first connection also tries the oversized command, and must remain usable.
             if open.is_empty() {
                 let reply = connection.request(&["ECHO", &oversized]).await;
-                if !matches!(reply, Some(Reply::Error(_))) {
-                    return Some(format!("n{node} does not reject an oversized command"));
+                let is_rejected = match &reply {
+                    Some(Reply::Error(error)) => error.starts_with(OVERSIZED_ERROR),
+                    _ => false,
+                };
+                if !is_rejected {
+                    return Err(format!(
+                        "n{node} does not reject an oversized command for its size"
+                    ));
                 }
             }
 
             let reply = connection.request(&words).await;
             if reply.as_ref() != Some(&expected) {
-                return Some(format!(
+                return Err(format!(
                     "n{node} sent {reply:?} for {words:?} on connection {}",
                     open.len() + 1
                 ));
             }
             open.push(connection);
         }
-        None
+        Ok(())
     }
 }

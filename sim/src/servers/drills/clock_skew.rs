@@ -7,6 +7,7 @@ use harness::Violation;
 use super::expect;
 use crate::servers::{
     Run,
+    checks::Complaint,
     cluster::{client_address, machine},
 };
 
@@ -16,18 +17,18 @@ impl Run<'_> {
     pub(super) async fn skew_clock(&self, node: u32) -> Result<(), Violation> {
         self.recorder.narrate("fault", format!("the clock of n{node} jumps an hour ahead"));
         self.network.move_clock(machine(node), HOUR_US);
-        expect(async || self.route_to_skewed(node).await).await?;
+        expect(async || self.check_no_route(node).await).await?;
 
         self.recorder.narrate("fault", format!("the clock of n{node} is corrected"));
         self.network.move_clock(machine(node), -HOUR_US);
         self.await_full_mesh().await
     }
 
-    /// Describes a reply that would still send clients to the skewed node, if any.
-    async fn route_to_skewed(&self, node: u32) -> Option<String> {
+    /// Checks that no reply would still send clients to the skewed node.
+    async fn check_no_route(&self, node: u32) -> Result<(), Complaint> {
         let pong = self.text(node, &["PING"]).await;
         if !pong.starts_with("CLOCK ") {
-            return Some(format!("n{node} rejects all writes but answers PING with {pong:?}"));
+            return Err(format!("n{node} rejects all writes but answers PING with {pong:?}"));
         }
 
         // In CLUSTER NODES, a node's slots follow the state of its link.
@@ -36,11 +37,11 @@ impl Run<'_> {
         for other in self.cluster.nodes() {
             let table = self.text(other, &["CLUSTER", "NODES"]).await;
             if !table.contains("myself") || table.lines().any(has_slots) {
-                return Some(format!(
+                return Err(format!(
                     "n{node} rejects all writes, but n{other} routes clients to it"
                 ));
             }
         }
-        None
+        Ok(())
     }
 }

@@ -12,8 +12,11 @@ use kv::server::{Options, Settings};
 use super::{expect, process::DrillProcess, violated};
 use crate::servers::{
     Run,
+    checks::require,
     client::reply_parser::Reply,
     cluster::{client_address, machine, peer_address},
+    coverage::Exemption,
+    oracle::errors::is_transient,
 };
 
 /// The machine of the copy. No scenario has this many nodes.
@@ -85,18 +88,21 @@ impl Run<'_> {
         // The copy wins only if it is as recent as the original, which needs a snapshot of the latest run, and if the
         // peers reach it at the member's address.
         let copy_wins = while_running && takes_address;
-        let winner = if copy_wins { &copy } else { &original };
+        let (winner, winner_host, key) =
+            if copy_wins { (&copy, SPARE, KEYS[1]) } else { (&original, node, KEYS[0]) };
         if copy_wins {
             self.await_fence(node, &original, "original").await?;
         } else {
             self.await_fence(node, &copy, "copy").await?;
         }
 
-        if winner.is_running() {
-            Ok(())
-        } else {
-            Err(violated(format!("both processes that ran as n{node} exited")))
+        if !winner.is_running() {
+            return Err(violated(format!("both processes that ran as n{node} exited")));
         }
+
+        // Its peers may be unable to reach the winner, but it must reply.
+        let replies = self.await_replies(winner_host, &[vec!["GET", key]]).await?;
+        check_read(winner_host, key, &replies[0])
     }
 
     /// Reads through both processes until `loser` is fenced. A violation calls it by `name`.
@@ -109,13 +115,14 @@ impl Run<'_> {
         let wrong_value = RefCell::new(None);
         let fenced = expect(async || {
             let (at_original, at_copy) =
-                tokio::join!(biased; self.misread(node, KEYS[0]), self.misread(SPARE, KEYS[1]));
-            if let Some(violation) = at_original.or(at_copy) {
+                tokio::join!(biased; self.try_read(node, KEYS[0]), self.try_read(SPARE, KEYS[1]));
+            if let Err(violation) = at_original.and(at_copy) {
                 wrong_value.borrow_mut().get_or_insert(violation);
             }
 
-            (!loser.is_fenced())
-                .then(|| format!("two processes run as n{node}, and the {name} is not fenced"))
+            require(loser.is_fenced(), || {
+                format!("two processes run as n{node}, and the {name} is not fenced")
+            })
         })
         .await;
 
@@ -126,17 +133,28 @@ impl Run<'_> {
         }
     }
 
-    /// Reads a key that is its own value. Returns a violation if the reply is another value.
-    async fn misread(&self, node: u32, key: &str) -> Option<Violation> {
-        let Some(Reply::Bulk(found)) = self.command(node, &["GET", key]).await else {
-            return None;
+    /// Reads a key through a process that may not have started yet, or may have been fenced. Checks the reply, if any.
+    async fn try_read(&self, node: u32, key: &str) -> Result<(), Violation> {
+        let Some(reply) = self.command(node, &["GET", key]).await else {
+            self.recorder.exempt(Exemption::SilentCopy);
+            return Ok(());
         };
-        if found == key {
-            return None;
-        }
+        check_read(node, key, &reply)
+    }
+}
 
-        let message =
-            format!("wrong value: n{node} returned {found:?}, which belongs to another key");
-        Some(Violation::new("P0", message).about(key))
+/// Checks the reply to a read of a key that is its own value. The restart may have lost the key, and the process may lack
+/// its peers.
+fn check_read(node: u32, key: &str, reply: &Reply) -> Result<(), Violation> {
+    match reply {
+        Reply::Bulk(found) if found == key => Ok(()),
+        Reply::Bulk(found) => {
+            let message =
+                format!("wrong value: n{node} returned {found:?}, which belongs to another key");
+            Err(Violation::new("P0", message).about(key))
+        }
+        Reply::Null(_) => Ok(()),
+        _ if is_transient(reply) => Ok(()),
+        _ => Err(violated(format!("unexpected reply: n{node} sent {reply:?} for GET"))),
     }
 }

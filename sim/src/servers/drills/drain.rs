@@ -9,14 +9,31 @@ use madsim::time::{sleep, timeout};
 use pipes::TcpStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::violated;
+use super::{REACTION_TIMEOUT, violated};
 use crate::{
     checklist::Lifecycle,
     servers::{
-        POLL_INTERVAL, Run, client::reply_parser::command, cluster::client_address,
+        POLL_INTERVAL, Run,
+        client::reply_parser::{Reply, command, take},
+        cluster::client_address,
+        coverage::Exemption,
         eligibility::ring_stays,
+        oracle::errors::is_transient,
     },
 };
+
+/// Reads the reply to the only command in flight.
+async fn read_reply(stream: &mut TcpStream) -> io::Result<Reply> {
+    let mut input = Vec::new();
+    loop {
+        if let Some(reply) = take(&mut input).map_err(io::Error::other)? {
+            return Ok(reply);
+        }
+        if stream.read_buf(&mut input).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+}
 
 impl Run<'_> {
     /// Runs the drill, if the scenario has graceful stops and no other final drill. It leaves the member stopped.
@@ -32,16 +49,26 @@ impl Run<'_> {
 
         self.phase("drain");
         let node = stop.node;
-        let Ok(Some(mut stream)) = self.begin_isolated_read(node).await else { return Ok(()) };
+        let begun = self.begin_isolated_read(node).await;
+        let begun =
+            begun.map_err(|error| violated(format!("n{node} does not take commands: {error}")))?;
+        let Some(mut stream) = begun else {
+            self.recorder.exempt(Exemption::ReadDidNotWait);
+            return Ok(());
+        };
         self.recorder.count(Topic::Event, <&str>::from(Lifecycle::DrainedRequest));
 
         self.cluster.terminate(node);
         sleep(POLL_INTERVAL).await;
         self.faults.reconnect(&[node]);
 
-        // Any reply will do, even an error, so its first byte is enough.
-        match timeout(self.timeout, stream.read_u8()).await {
-            Ok(Ok(_)) => Ok(()),
+        // The key is absent, and its replicas may not have answered in time.
+        match timeout(self.timeout, read_reply(&mut stream)).await {
+            Ok(Ok(Reply::Null(_))) => Ok(()),
+            Ok(Ok(reply)) if is_transient(&reply) => Ok(()),
+            Ok(Ok(reply)) => Err(violated(format!(
+                "unexpected reply: n{node} sent {reply:?} for GET after SIGTERM"
+            ))),
             _ => Err(violated(format!("n{node} dropped a request in flight after SIGTERM"))),
         }
     }
@@ -56,10 +83,12 @@ impl Run<'_> {
         };
 
         send(&mut stream, &["CONSISTENCY", "READ", "ALL"]).await?;
-        let mut reply = [0; b"+OK\r\n".len()];
-        stream.read_exact(&mut reply).await?;
-        if &reply != b"+OK\r\n" {
-            return Ok(None);
+        let Ok(reply) = timeout(REACTION_TIMEOUT, read_reply(&mut stream)).await else {
+            return Err(io::ErrorKind::TimedOut.into());
+        };
+        let reply = reply?;
+        if !matches!(reply, Reply::Simple(_)) {
+            return Err(io::Error::other(format!("it sent {reply:?} for CONSISTENCY")));
         }
 
         self.faults.isolate(&[node]);

@@ -9,8 +9,12 @@ use harness::Violation;
 use kv::server::Options;
 use madsim::time::sleep;
 
-use super::{expect, process::DrillProcess, violated};
-use crate::servers::{Run, client::reply_parser::Reply};
+use super::{REACTION_TIMEOUT, expect, process::DrillProcess, violated};
+use crate::servers::{
+    Run,
+    client::{NOT_APPLIED_CODES, reply_parser::Reply},
+    oracle::errors::code,
+};
 
 /// The member's limit is this many bytes above its dataset.
 const HEADROOM: u64 = 8 * 1024;
@@ -101,12 +105,26 @@ impl Run<'_> {
         let mut words = vec!["MSET"];
         words.extend(keys.iter().flat_map(|key| [key.as_str(), value]));
 
-        match self.await_replies(via, &[words]).await?[..] {
-            [Reply::Simple(_)] => Err(violated(format!(
-                "memory limit not enforced: n{via} accepted an MSET of {MAX_WRITES} keys"
-            ))),
-            _ => Ok(()),
+        // An error that promises no effect leaves the question open. Any other reply shows that the node began to write.
+        let commands = [words];
+        let reply = expect(async || {
+            let reply = self
+                .replies_within(self.timeout.max(REACTION_TIMEOUT), via, &commands)
+                .await?
+                .remove(0);
+            if code(&reply).is_some_and(|code| NOT_APPLIED_CODES.contains(&code)) {
+                return Err(format!("n{via} keeps answering a large MSET with {reply:?}"));
+            }
+            Ok(reply)
+        })
+        .await?;
+
+        if code(&reply) != Some("OOM") {
+            return Err(violated(format!(
+                "memory limit not enforced: n{via} sent {reply:?} for an MSET of {MAX_WRITES} keys"
+            )));
         }
+        Ok(())
     }
 
     /// Repeats a command until it gets the expected reply.
@@ -117,15 +135,14 @@ impl Run<'_> {
         is_expected: impl Fn(&Reply) -> bool,
     ) -> Result<(), Violation> {
         expect(async || match self.command(node, words).await {
-            Some(reply) if is_expected(&reply) => None,
-            reply => Some(format!("unexpected reply: n{node} sent {reply:?} for {words:?}")),
+            Some(reply) if is_expected(&reply) => Ok(()),
+            reply => Err(format!("unexpected reply: n{node} sent {reply:?} for {words:?}")),
         })
         .await
     }
 
     /// Returns the size of a node's dataset in bytes.
     async fn dataset(&self, node: u32) -> Result<u64, Violation> {
-        let bytes = self.info_field(node, "memory", "used_memory_dataset").await;
-        bytes.ok_or_else(|| violated(format!("n{node} does not report its dataset")))
+        self.await_field(node, "memory", "used_memory_dataset").await
     }
 }

@@ -29,6 +29,7 @@ use madsim::time::{Instant, sleep};
 
 use super::{
     POLL_INTERVAL, Run,
+    checks::{Complaint, require},
     client::{Connection, reply_parser::Reply},
     cluster::Server,
     eligibility::{durability_delay, is_possible},
@@ -44,17 +45,23 @@ pub(super) fn violated(message: String) -> Violation {
     Violation::new(INVARIANT, message)
 }
 
-/// Polls `missing`, which describes what is still wrong, until it returns `None`. After [`REACTION_TIMEOUT`], its last
-/// complaint becomes the violation.
-pub(super) async fn expect(missing: impl AsyncFn() -> Option<String>) -> Result<(), Violation> {
+fn numeric_field(info: &str, name: &str) -> Option<u64> {
+    info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
+}
+
+/// Repeats a check until it passes, and returns its result. After [`REACTION_TIMEOUT`], its last complaint becomes the
+/// violation.
+pub(super) async fn expect<T>(
+    check: impl AsyncFn() -> Result<T, Complaint>,
+) -> Result<T, Violation> {
     let deadline = Instant::now() + REACTION_TIMEOUT;
-    while let Some(complaint) = missing().await {
-        if Instant::now() >= deadline {
-            return Err(violated(complaint));
+    loop {
+        match check().await {
+            Ok(found) => return Ok(found),
+            Err(complaint) if Instant::now() >= deadline => return Err(violated(complaint)),
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
-        sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 impl Run<'_> {
@@ -95,29 +102,43 @@ impl Run<'_> {
     }
 
     /// Sends one command to a node on a new connection. It is not part of the history.
-    async fn command(&self, node: u32, words: &[&str]) -> Option<Reply> {
+    pub(super) async fn command(&self, node: u32, words: &[&str]) -> Option<Reply> {
         self.connect(node, self.timeout).await?.request(words).await
     }
 
-    /// Repeats a pipeline on new connections until the node replies to all of it. The replies may be errors.
-    async fn await_replies(
+    /// Sends a pipeline on a new connection, and returns a reply for each command. The replies may be errors.
+    pub(super) async fn replies(
+        &self,
+        node: u32,
+        commands: &[Vec<&str>],
+    ) -> Result<Vec<Reply>, Complaint> {
+        self.replies_within(self.timeout, node, commands).await
+    }
+
+    /// Like [`Self::replies`], but waits longer, and repeats the pipeline until the node replies to all of it.
+    pub(super) async fn await_replies(
         &self,
         node: u32,
         commands: &[Vec<&str>],
     ) -> Result<Vec<Reply>, Violation> {
-        let deadline = Instant::now() + REACTION_TIMEOUT;
-        while Instant::now() < deadline {
-            if let Some(mut connection) =
-                self.connect(node, self.timeout.max(REACTION_TIMEOUT)).await
-                && let Some(replies) = connection.pipeline(commands).await
-            {
-                return Ok(replies);
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        let timeout = self.timeout.max(REACTION_TIMEOUT);
+        expect(async || self.replies_within(timeout, node, commands).await).await
+    }
 
-        let names: Vec<&str> = commands.iter().map(|words| words[0]).collect();
-        Err(violated(format!("n{node} does not reply to {names:?}")))
+    async fn replies_within(
+        &self,
+        timeout: Duration,
+        node: u32,
+        commands: &[Vec<&str>],
+    ) -> Result<Vec<Reply>, Complaint> {
+        let Some(mut connection) = self.connect(node, timeout).await else {
+            return Err(format!("n{node} does not accept connections"));
+        };
+
+        connection.pipeline(commands).await.ok_or_else(|| {
+            let names: Vec<&str> = commands.iter().map(|words| words[0]).collect();
+            format!("n{node} does not reply to {names:?}")
+        })
     }
 
     /// Opens a connection whose commands are not part of the history.
@@ -132,12 +153,28 @@ impl Run<'_> {
     }
 
     /// Returns a numeric field of a section of a node's INFO.
-    pub(super) async fn info_field(&self, node: u32, section: &str, name: &str) -> Option<u64> {
+    pub(super) async fn info_field(
+        &self,
+        node: u32,
+        section: &str,
+        name: &str,
+    ) -> Result<u64, Complaint> {
         let info = self.text(node, &["INFO", section]).await;
-        info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
+        numeric_field(&info, name).ok_or_else(|| format!("n{node} does not report {name}"))
     }
 
-    /// Returns the text of a node's reply, or an empty string.
+    /// Like [`Self::info_field`], but repeats the request until the node reports the field.
+    pub(super) async fn await_field(
+        &self,
+        node: u32,
+        section: &str,
+        name: &str,
+    ) -> Result<u64, Violation> {
+        expect(async || self.info_field(node, section, name).await).await
+    }
+
+    /// Returns the text of a node's reply, or an empty string. A check must therefore require what the text has, and not
+    /// only what it lacks.
     pub(super) async fn text(&self, node: u32, words: &[&str]) -> String {
         match self.command(node, words).await {
             Some(Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text)) => text,
@@ -149,7 +186,7 @@ impl Run<'_> {
     async fn write(&self, node: u32, words: &[&str]) -> Result<(), Violation> {
         expect(async || {
             let reply = self.text(node, words).await;
-            (reply != "OK").then(|| format!("n{node} does not accept writes: {reply:?}"))
+            require(reply == "OK", || format!("n{node} does not accept writes: {reply:?}"))
         })
         .await
     }
@@ -158,7 +195,7 @@ impl Run<'_> {
     async fn await_reply(&self, node: u32, words: &[&str], prefix: &str) -> Result<(), Violation> {
         expect(async || {
             let reply = self.text(node, words).await;
-            (!reply.starts_with(prefix)).then(|| {
+            require(reply.starts_with(prefix), || {
                 format!("wrong reply: n{node} answers {words:?} with {reply:?}, not {prefix:?}")
             })
         })
@@ -174,12 +211,12 @@ impl Run<'_> {
                 let peers = self.text(node, &["INFO", "peers"]).await;
                 let healthy = peers.matches("health=ok").count();
                 if pong != "PONG" || healthy + 1 != nodes as usize {
-                    return Some(format!(
+                    return Err(format!(
                         "n{node} of a healthy cluster answers PING with {pong:?}, and has {healthy} healthy peers"
                     ));
                 }
             }
-            None
+            Ok(())
         })
         .await
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the member becomes ready, and by then has every record that it missed.
 
-use std::{cell::Cell, time::Duration};
+use std::time::Duration;
 
 use harness::Violation;
 use kv::{
@@ -11,8 +11,8 @@ use kv::{
 };
 use madsim::time::sleep;
 
-use super::{expect, process::DrillProcess, violated};
-use crate::servers::Run;
+use super::{expect, numeric_field, process::DrillProcess, violated};
+use crate::servers::{Run, checks::require};
 
 const MISSED_WRITES: u32 = 50;
 /// The member's anti-entropy interval. It is longer than a node waits for its peers to connect, so that the member is
@@ -20,12 +20,6 @@ const MISSED_WRITES: u32 = 50;
 const SYNC_INTERVAL: Micros = Micros::from_millis(2_000);
 /// How long records may still arrive after the member has reported that it is ready.
 const OBSERVATION: Duration = Duration::from_secs(5);
-
-/// A node's state, as its INFO reports it.
-struct Readiness {
-    is_ready: bool,
-    keys: u64,
-}
 
 impl Run<'_> {
     pub(super) async fn probe_readiness(&self, node: u32) -> Result<(), Violation> {
@@ -72,17 +66,17 @@ impl Run<'_> {
 
     /// Waits until a node is ready, and checks that no keys arrive after that.
     async fn check_caught_up_when_ready(&self, node: u32) -> Result<(), Violation> {
-        let when_ready = Cell::new(0);
-        expect(async || {
-            let Readiness { is_ready, keys } = self.readiness(node).await;
-            when_ready.set(keys);
-            (!is_ready).then(|| format!("n{node} does not become ready"))
+        let before = expect(async || {
+            let info = self.text(node, &["INFO", "server", "node"]).await;
+            let is_ready = numeric_field(&info, "ready") == Some(1);
+            require(is_ready, || format!("n{node} does not become ready"))?;
+            numeric_field(&info, "live_records")
+                .ok_or_else(|| format!("n{node} does not report its keys"))
         })
         .await?;
 
         sleep(OBSERVATION).await;
-        let before = when_ready.get();
-        let after = self.readiness(node).await.keys;
+        let after = self.await_field(node, "node", "live_records").await?;
 
         // Keys may also expire, so only growth is a violation.
         if after > before {
@@ -91,14 +85,5 @@ impl Run<'_> {
             )));
         }
         Ok(())
-    }
-
-    async fn readiness(&self, node: u32) -> Readiness {
-        let info = self.text(node, &["INFO", "server", "node"]).await;
-        let field = |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse().ok());
-        Readiness {
-            is_ready: field("ready:") == Some(1),
-            keys: field("live_records:").unwrap_or(0),
-        }
     }
 }

@@ -15,7 +15,7 @@ use kv::{
 use super::{expect, process::DrillProcess};
 use crate::{
     generate::keys::in_slot,
-    servers::{Run, recorder::wall_us},
+    servers::{Run, checks::require, client::reply_parser::Reply, recorder::wall_us},
 };
 
 const HOUR_US: u64 = 3_600_000_000;
@@ -66,9 +66,13 @@ impl Run<'_> {
         let slot = &SLOT.to_string();
         expect(async || {
             // The arguments are the first slot, the last slot and the size of a page.
-            let records = self.command(node, &["RECORDS", "LIST", slot, slot, "1000"]).await;
-            let is_purged = records.is_some_and(|records| !format!("{records:?}").contains(key));
-            (!is_purged).then(|| format!("n{node} does not purge {key:?}"))
+            let reply = self.command(node, &["RECORDS", "LIST", slot, slot, "1000"]).await;
+            let Some(Reply::Array(records)) = reply else {
+                return Err(format!("n{node} does not list its records: {reply:?}"));
+            };
+
+            let is_purged = !format!("{records:?}").contains(key);
+            require(is_purged, || format!("n{node} does not purge {key:?}"))
         })
         .await
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a write that gets `OOM` has no effect, reads never get it, and expired values make room. In the healed cluster,
 //! every coordinator refuses writes for a full replica, a full node drops its hints, and full nodes evict no dead member.
+//! More than an eighth above the limit, a delete adds no tombstones for absent keys.
 //!
 //! A *filler* is a large value that is written only to take memory. A *hint* is a write that a coordinator keeps for
 //! a replica that has missed it.
@@ -17,9 +18,11 @@ use crate::{
     scenario::FullMemory,
     servers::{
         POLL_INTERVAL, PROBE_PREFIX, Run,
+        checks::{Complaint, require},
         client::reply_parser::Reply,
-        coverage::Sometimes,
+        coverage::{Exemption, Sometimes},
         drills::{expect, violated},
+        oracle::errors::{code, is_transient},
     },
 };
 
@@ -31,9 +34,23 @@ const MAX_FILLERS: usize = 96;
 const RECOUNT_TIME: Duration = Duration::from_millis(600);
 /// The rounds of the failure detector that the members get to notice a death.
 const DETECTION_ROUNDS: u32 = 12;
+/// The absent keys that one UNLINK names beside a present one.
+const ABSENT_KEYS: u64 = 64;
+/// Less than any tombstone takes, with its key and its place in the index.
+const MIN_TOMBSTONE_BYTES: u64 = 20;
 
 fn is_oom(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(error) if error.starts_with("OOM "))
+    code(reply) == Some("OOM")
+}
+
+/// Returns whether a reply is an error of a command that lacked the memory for all of its keys, or for some.
+fn names_oom(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(error) if error.contains("OOM"))
+}
+
+/// Returns the key that the full cluster holds beside its fillers. Its value is so short that a delete frees nothing.
+fn small_key() -> String {
+    format!("{PROBE_PREFIX}small")
 }
 
 fn is_replica(ring: &Ring, member: NodeId, key: &str) -> bool {
@@ -123,28 +140,46 @@ impl Run<'_> {
         }
     }
 
-    async fn used_bytes(&self, node: u32) -> Option<u64> {
-        self.info_field(node, "memory", "used_memory_dataset").await
+    async fn used_bytes(&self, node: u32) -> Result<u64, Violation> {
+        self.await_field(node, "memory", "used_memory_dataset").await
     }
 
-    /// Describes a node that is above its limit, if any.
-    pub(in crate::servers) async fn node_above_limit(&self) -> Option<String> {
+    /// Checks that no node is above its limit.
+    pub(in crate::servers) async fn check_below_limits(&self) -> Result<(), Complaint> {
         for node in self.cluster.nodes() {
-            let max_bytes = self.cluster.options(node).max_memory?;
-            if let Some(used) = self.used_bytes(node).await.filter(|used| *used > max_bytes) {
-                return Some(format!("n{node} uses {used} of {max_bytes} bytes"));
-            }
+            let Some(max_bytes) = self.cluster.options(node).max_memory else { continue };
+            let used = self.info_field(node, "memory", "used_memory_dataset").await?;
+            require(used <= max_bytes, || format!("n{node} uses {used} of {max_bytes} bytes"))?;
         }
-        None
+        Ok(())
     }
 
     /// Checks the rules that hold only while nothing else goes wrong. It leaves the nodes full, and one of them dead.
     pub(in crate::servers) async fn check_full_nodes(&self) -> Result<(), Violation> {
-        let Some(full) = self.fill_all().await else { return Ok(()) };
+        let Some(FullMemory { max_bytes, .. }) = self.scenario.cluster.tuning.full_memory else {
+            return Ok(());
+        };
+        let Some(full) = self.plan_fill(max_bytes) else {
+            self.recorder.exempt(Exemption::ChangedBeforeFull);
+            return Ok(());
+        };
+
+        self.phase("full memory");
+        let is_filled = self.fill_all(&full).await?;
+        if !is_filled {
+            self.recorder.exempt(Exemption::FillFailed);
+            return Ok(());
+        }
+        if self.cluster.ledger().newest_ring().as_ref() != Some(&full.ring) {
+            self.recorder.exempt(Exemption::ChangedBeforeFull);
+            return Ok(());
+        }
+
         for member in &full.members {
             self.expect_oom(member.node).await?;
         }
         self.recorder.once(Sometimes::FullReplicaRefused);
+        self.expect_tombstones_capped(&full).await?;
 
         // Hints with records, and evictions, need more members than replicas.
         if full.members.len() > full.ring.replication() && full.ring.replication() > 1 {
@@ -153,15 +188,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Takes every node well above its limit with one MSET, which may overshoot. Returns `None` if that fails.
-    async fn fill_all(&self) -> Option<FullCluster> {
-        let max_bytes = self.scenario.cluster.tuning.full_memory?.max_bytes;
-        // The operator may have raised a node's limit.
+    /// Chooses the fillers of the healed cluster. Returns `None` if the operator has raised a limit, or if the ring is
+    /// about to change.
+    fn plan_fill(&self, max_bytes: u64) -> Option<FullCluster> {
         if self.cluster.has_changed_options() {
             return None;
         }
 
-        self.phase("full memory");
         let ring = self.cluster.ledger().newest_ring().filter(|ring| !ring.is_joint())?;
         let mut members = Vec::new();
         for &id in ring.members().keys() {
@@ -170,20 +203,29 @@ impl Run<'_> {
         }
 
         // Each member gets a few more values than fit.
-        let value = self.filler();
-        let values_that_fit = max_bytes as usize / value.len();
+        let values_that_fit = max_bytes as usize / self.filler().len();
         let keys = keys_for_all(&ring, &members, values_that_fit + 3);
-        let mut mset = vec!["MSET"];
-        mset.extend(keys.iter().flat_map(|key| [key.as_str(), &value]));
+        Some(FullCluster { ring, members, keys, max_bytes })
+    }
 
-        let mut connection = self.connect(members[0].node, self.timeout).await?;
-        let replies = connection.pipeline(&[vec!["CONSISTENCY", "WRITE", "ALL"], mset]).await?;
+    /// Takes every node well above its limit with one MSET, which may overshoot. Returns false if that lacks the time, the
+    /// capacity or the memory.
+    async fn fill_all(&self, full: &FullCluster) -> Result<bool, Violation> {
+        let value = self.filler();
+        let small_key = small_key();
+        let mut mset = vec!["MSET", &small_key, "v"];
+        mset.extend(full.keys.iter().flat_map(|key| [key.as_str(), &value]));
 
+        let node = full.members[0].node;
+        let replies =
+            self.await_replies(node, &[vec!["CONSISTENCY", "WRITE", "ALL"], mset]).await?;
         sleep(RECOUNT_TIME).await;
-        let is_stable = self.cluster.ledger().newest_ring()? == ring;
-        let mset_reply = &replies[1];
-        let is_written = matches!(mset_reply, Reply::Simple(_));
-        (is_stable && is_written).then_some(FullCluster { ring, members, keys, max_bytes })
+
+        match &replies[1] {
+            Reply::Simple(_) => Ok(true),
+            reply if is_transient(reply) || is_oom(reply) => Ok(false),
+            reply => Err(violated(format!("unexpected reply: n{node} sent {reply:?} for MSET"))),
+        }
     }
 
     /// Checks that a node refuses every kind of write that needs memory.
@@ -195,13 +237,68 @@ impl Run<'_> {
             commands.extend([vec!["INCR", key], vec!["APPEND", key, "1"], vec!["SETNX", key, "1"]]);
         }
 
-        // `expect` retries while the closure returns a complaint, here about the first reply that is not OOM.
         expect(async || {
-            let replies = self.connect(node, self.timeout).await?.pipeline(&commands).await?;
-            let (words, reply) = commands.iter().zip(replies).find(|(_, reply)| !is_oom(reply))?;
-            Some(format!("memory limit not enforced: n{node} sent {reply:?} for {words:?}"))
+            let replies = self.replies(node, &commands).await?;
+            for (words, reply) in commands.iter().zip(&replies) {
+                require(is_oom(reply), || {
+                    format!("memory limit not enforced: n{node} sent {reply:?} for {words:?}")
+                })?;
+            }
+            Ok(())
         })
         .await
+    }
+
+    /// Returns the size of each member's dataset.
+    async fn datasets(&self, full: &FullCluster) -> Result<Vec<u64>, Violation> {
+        let mut sizes = Vec::new();
+        for member in &full.members {
+            sizes.push(self.used_bytes(member.node).await?);
+        }
+        Ok(sizes)
+    }
+
+    /// Checks that, more than an eighth above the limit, one present key does not let an UNLINK write tombstones for many
+    /// absent ones.
+    async fn expect_tombstones_capped(&self, full: &FullCluster) -> Result<(), Violation> {
+        let hard_limit = full.max_bytes + full.max_bytes / 8;
+        let before = self.datasets(full).await?;
+        if before.iter().any(|bytes| *bytes <= hard_limit) {
+            self.recorder.exempt(Exemption::BelowHardLimit);
+            return Ok(());
+        }
+
+        let mut keys = vec![small_key()];
+        keys.extend((0..ABSENT_KEYS).map(|number| format!("{PROBE_PREFIX}absent {number}")));
+        let mut unlink = vec!["UNLINK"];
+        unlink.extend(keys.iter().map(String::as_str));
+        let commands =
+            [vec!["CONSISTENCY", "READ", "ONE"], vec!["CONSISTENCY", "WRITE", "ALL"], unlink];
+
+        let node = full.members[0].node;
+        let replies = self.await_replies(node, &commands).await?;
+        let reply = &replies[2];
+
+        let after = self.datasets(full).await?;
+        let growth = after.iter().sum::<u64>().saturating_sub(before.iter().sum());
+        if growth >= ABSENT_KEYS * MIN_TOMBSTONE_BYTES {
+            return Err(violated(format!(
+                "memory limit not enforced: an UNLINK at n{node} takes the datasets from {before:?} to {after:?} bytes, \
+                 beyond {hard_limit}"
+            )));
+        }
+
+        // The present key is deleted, so the reply is neither `OOM` nor, with the other keys left out, a count.
+        if code(reply) == Some("PARTIAL") && names_oom(reply) {
+            self.recorder.once(Sometimes::TombstonesCapped);
+        } else if is_transient(reply) {
+            self.recorder.exempt(Exemption::DeleteFailed);
+        } else {
+            return Err(violated(format!(
+                "unexpected reply: the full n{node} sent {reply:?} for an UNLINK of a present key and absent ones"
+            )));
+        }
+        Ok(())
     }
 
     /// Kills a member, and checks that the others neither keep a hint for it nor evict it.
@@ -211,9 +308,9 @@ impl Run<'_> {
         let [coordinator, .., dead] = full.members[..] else { return Ok(()) };
         let node = coordinator.node;
 
-        let hints = async || self.info_field(node, "everything", "hints_waiting").await;
-        let hints_before = hints().await;
-        let bytes_before = self.used_bytes(node).await;
+        let hints = async || self.await_field(node, "everything", "hints_waiting").await;
+        let hints_before = hints().await?;
+        let bytes_before = self.used_bytes(node).await?;
         self.cluster.crash(dead.node);
 
         // Choose a key of the dead member that the coordinator does not store, so that a hint would hold the record.
@@ -221,14 +318,16 @@ impl Run<'_> {
             is_replica(ring, dead.id, key) && !is_replica(ring, coordinator.id, key)
         };
         let hinted_key = full.keys.iter().find(is_hinted);
-        self.delete_while_full(node, hinted_key).await?;
+        if let Some(key) = hinted_key {
+            self.delete_while_full(node, key).await?;
+        }
         self.expect_no_eviction(node, dead.id).await?;
 
-        let bytes = self.used_bytes(node).await;
-        let is_still_full = bytes.is_some_and(|bytes| bytes > *max_bytes);
-        if hinted_key.is_some() && hints_before.is_some() && is_still_full {
+        let bytes = self.used_bytes(node).await?;
+        let is_still_full = bytes > *max_bytes;
+        if hinted_key.is_some() && is_still_full {
             // A hint may stay if it only refers to a record in the store, because it takes no bytes.
-            if hints().await > hints_before && bytes > bytes_before {
+            if hints().await? > hints_before && bytes > bytes_before {
                 return Err(violated(format!(
                     "memory limit not enforced: the full n{node} keeps a hint"
                 )));
@@ -238,24 +337,22 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Deletes a key, if there is one, through a full node. That must not get `OOM`.
-    async fn delete_while_full(&self, node: u32, key: Option<&String>) -> Result<(), Violation> {
-        let Some(mut connection) = self.connect(node, self.timeout).await else { return Ok(()) };
-        let Some(key) = key else { return Ok(()) };
-
+    /// Deletes a filler through a full node. That may fail for the death of a replica, but not for lack of memory.
+    async fn delete_while_full(&self, node: u32, key: &str) -> Result<(), Violation> {
         let commands = [
             vec!["CONSISTENCY", "READ", "ONE"],
             vec!["CONSISTENCY", "WRITE", "ONE"],
             vec!["UNLINK", key],
         ];
-        let Some(replies) = connection.pipeline(&commands).await else { return Ok(()) };
-        let unlink_reply = &replies[2];
-        if is_oom(unlink_reply) {
-            return Err(violated(format!(
-                "unexpected reply: n{node} sent OOM for a delete that frees memory"
-            )));
+        let replies = self.await_replies(node, &commands).await?;
+
+        match &replies[2] {
+            Reply::Integer(_) => Ok(()),
+            reply if is_transient(reply) && !names_oom(reply) => Ok(()),
+            reply => Err(violated(format!(
+                "unexpected reply: n{node} sent {reply:?} for a delete that frees memory"
+            ))),
         }
-        Ok(())
     }
 
     /// Waits until a dead member is due for eviction and writes to it have timed out. It must still be active then.
@@ -265,10 +362,14 @@ impl Run<'_> {
         let eviction = detection + config.evict_after.duration();
         sleep(eviction.max(config.request_timeout.duration() + RECOUNT_TIME)).await;
 
-        let members = self.ring(node).await["members"].as_array().cloned();
+        let members = expect(async || {
+            let members = self.ring(node).await["members"].as_array().cloned();
+            members.ok_or_else(|| format!("n{node} does not report a ring"))
+        })
+        .await?;
         let is_kept =
             |it: &serde_json::Value| it["id"] == dead.to_string() && it["state"] == "Active";
-        if members.is_some_and(|members| !members.iter().any(is_kept)) {
+        if !members.iter().any(is_kept) {
             return Err(violated(format!("unsafe eviction: full members evicted {dead}")));
         }
 

@@ -8,7 +8,11 @@ use madsim::time::sleep;
 
 use crate::{
     scenario::MovedAddress,
-    servers::{Run, coverage::Sometimes},
+    servers::{
+        Run,
+        checks::Complaint,
+        coverage::{Exemption, Sometimes},
+    },
 };
 
 impl Run<'_> {
@@ -33,18 +37,22 @@ impl Run<'_> {
         self.recorder.once(Sometimes::Moved);
     }
 
-    /// Describes a node whose ring lacks the new address, if any.
-    pub(in crate::servers) async fn stale_address(&self) -> Option<String> {
-        let moved = self.scenario.cluster.tuning.moved_address?.node;
-        let address = self.cluster.settings_of(moved)?.peer;
+    /// Checks that every ring has the new address, if the scenario moves a node that is still there.
+    pub(in crate::servers) async fn check_new_address(&self) -> Result<(), Complaint> {
+        let Some(moved) = self.scenario.cluster.tuning.moved_address else { return Ok(()) };
+        let Some(settings) = self.cluster.settings_of(moved.node) else {
+            self.recorder.exempt(Exemption::NodeLeft);
+            return Ok(());
+        };
+        let address = settings.peer;
 
         for node in self.cluster.nodes() {
             let ring = self.ring(node).await;
             let mut members = ring["members"].as_array().into_iter().flatten();
             if !members.any(|member| member["address"] == address) {
-                return Some(format!("the ring of n{node} lacks {address}"));
+                return Err(format!("the ring of n{node} lacks {address}"));
             }
         }
-        self.operator.pending_change().await
+        self.operator.check_changes_complete().await
     }
 }

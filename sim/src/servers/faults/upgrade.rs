@@ -21,11 +21,12 @@ use crate::{
     scenario::Upgrade,
     servers::{
         PROBE_PREFIX, Run,
-        checks::compatibility::Stage,
+        checks::{Complaint, compatibility::Stage, require},
         client::{Connection, NOT_APPLIED_CODES, reply_parser::Reply},
         cluster::{client_address, node_on, peer_address},
-        coverage::Sometimes,
+        coverage::{Exemption, Sometimes},
         drills::{expect, process::DrillProcess, violated},
+        oracle::errors::{code, is_transient},
     },
 };
 
@@ -37,6 +38,8 @@ const LATE_JOINER: u32 = 900;
 const FIRST_NODE: u32 = 1;
 /// The protocol cap of the current release, which has none.
 const CURRENT_RELEASE: Option<u16> = None;
+/// The errors of a conditional command for which a healed cluster lacks the time, the capacity or the memory.
+const RESOURCE_CODES: [&str; 4] = ["TIMEOUT", "UNAVAILABLE", "BUSY", "OOM"];
 /// Commands that need conditional writes. The word `KEY` stands for the key.
 const CONDITIONAL_COMMANDS: [&[&str]; 8] = [
     &["INCR", "KEY"],
@@ -117,14 +120,18 @@ impl Run<'_> {
             // Check the upgraded node and an old one. Every link has an old end, so it must use the old protocol.
             for node in self.cluster.nodes().into_iter().take(2) {
                 let peers = self.text(node, &["INFO", "peers"]).await;
-                if peers.matches(&link).count() != peers.matches("protocol=").count() {
-                    return Some(format!("not all links of n{node} have {link}"));
+                let links = peers.matches("protocol=").count();
+                if links + 1 < self.scenario.cluster.nodes as usize {
+                    return Err(format!("n{node} reports only {links} links"));
+                }
+                if peers.matches(&link).count() != links {
+                    return Err(format!("not all links of n{node} have {link}"));
                 }
                 if self.get(node, &keys, Level::All).await.is_none() {
-                    return Some(format!("n{node} does not serve reads"));
+                    return Err(format!("n{node} does not serve reads"));
                 }
             }
-            None
+            Ok(())
         })
         .await
     }
@@ -220,12 +227,19 @@ impl Run<'_> {
         // A node must not pass a script on to an old peer.
         commands.extend([vec!["SCRIPT", "LOAD", "INCR KEY"], vec!["DEL", &deleted]]);
 
-        let Some(replies) = connection.pipeline(&commands).await else { return Ok(()) };
+        let Some(replies) = connection.pipeline(&commands).await else {
+            self.recorder.exempt(Exemption::SilentUnderFaults);
+            return Ok(());
+        };
         for (words, reply) in commands.iter().zip(&replies) {
             let is_right = match words[0] {
-                // Any reply will do: the compatibility monitor checks what the node sends to its peers.
-                "SCRIPT" => true,
-                "DEL" => !matches!(reply, Reply::Error(error) if error.starts_with("ERR")),
+                // The node may cache the script: the compatibility monitor checks what it sends to its peers.
+                "SCRIPT" => matches!(reply, Reply::Bulk(_)) || is_refusal(reply),
+                "DEL" => {
+                    matches!(reply, Reply::Integer(_))
+                        || is_transient(reply)
+                        || code(reply) == Some("OOM")
+                }
                 _ => is_refusal(reply),
             };
             if !is_right {
@@ -344,35 +358,37 @@ impl Run<'_> {
 
         self.check_rollback_is_possible();
         self.cluster.compatibility.set_stage(Stage::Requested);
-        self.until("enable conditional writes", || self.disabled_node()).await?;
+        self.until("enable conditional writes", || self.enable_conditional_writes()).await?;
         self.cluster.compatibility.set_stage(Stage::Enabled);
 
         self.start_old_nodes(upgrade.from_protocol).await?;
-        self.until("serve after the upgrade", || self.read_failure()).await?;
-        self.until("finish its ring changes", || self.operator.pending_change()).await?;
+        self.until("serve after the upgrade", || self.check_reads()).await?;
+        self.until("finish its ring changes", || self.operator.check_changes_complete()).await?;
 
         // The feature must survive the restarts.
         self.until("run conditional commands", || async {
             for node in self.cluster.nodes() {
-                let reply = self.text(node, &["INCR", &format!("{PROBE_PREFIX}n{node}")]).await;
-                if reply.starts_with("ERR") {
-                    return Some(format!("n{node} replies {reply:?}"));
-                }
+                let reply = self.command(node, &["INCR", &format!("{PROBE_PREFIX}n{node}")]).await;
+                let is_enabled = reply.as_ref().is_some_and(|reply| match code(reply) {
+                    Some(code) => RESOURCE_CODES.contains(&code),
+                    None => matches!(reply, Reply::Integer(_)),
+                });
+                require(is_enabled, || format!("n{node} replies {reply:?}"))?;
             }
-            None
+            Ok(())
         })
         .await
     }
 
-    /// Describes a node without conditional writes, if any, and sends it `RING UPGRADE`.
-    async fn disabled_node(&self) -> Option<String> {
+    /// Checks that every node has conditional writes, and sends `RING UPGRADE` to the first that does not.
+    async fn enable_conditional_writes(&self) -> Result<(), Complaint> {
         for node in self.cluster.nodes() {
             if self.ring(node).await["conditional_writes"] != true {
                 let reply = self.text(node, &["RING", "UPGRADE"]).await;
-                return Some(format!("n{node} replies {reply:?}"));
+                return Err(format!("n{node} replies {reply:?}"));
             }
         }
-        None
+        Ok(())
     }
 
     /// Starts the earlier release as a joiner, and then in a member's place. The monitor checks their handshakes.
@@ -397,7 +413,7 @@ impl Run<'_> {
         self.cluster.install(LATE_JOINER, Some(protocol));
         let joiner = DrillProcess::start(&self.network, LATE_JOINER, settings, Options::default());
         let complaint = || format!("n{node} does not refuse an old joiner after RING UPGRADE");
-        expect(async || joiner.is_running().then(complaint)).await?;
+        expect(async || require(!joiner.is_running(), complaint)).await?;
 
         self.reinstall(node, Some(protocol), Duration::ZERO).await;
         sleep(Duration::from_millis(150)).await;

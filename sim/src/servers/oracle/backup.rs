@@ -16,7 +16,9 @@ use super::{
     session::{Levels, Session},
     step::{Expect, Step},
 };
-use crate::servers::{client::reply_parser::Reply, coverage::Sometimes, recorder::wall_us};
+use crate::servers::{
+    checks::Complaint, client::reply_parser::Reply, coverage::Sometimes, recorder::wall_us,
+};
 
 /// The attempts within which a backup must succeed, and the delay between them.
 const MAX_ATTEMPTS: u32 = 30;
@@ -63,9 +65,9 @@ impl Oracle {
     pub(super) async fn back_up(&mut self) -> Result<(), Violation> {
         let mut problem = String::new();
         for _ in 0..MAX_ATTEMPTS {
-            match self.backup_problem().await? {
-                Some(found) => problem = found,
-                None => {
+            match self.check_backup().await? {
+                Err(complaint) => problem = complaint,
+                Ok(()) => {
                     self.recorder.sometimes(Sometimes::Backup);
                     return Ok(());
                 }
@@ -113,21 +115,22 @@ impl Oracle {
         Ok(Listing::Complete(copies))
     }
 
-    /// Takes one backup, and describes the first problem with it, if any.
-    async fn backup_problem(&mut self) -> Result<Option<String>, Violation> {
+    /// Takes one backup. The inner error is its first problem, and the outer one a violation at once.
+    async fn check_backup(&mut self) -> Result<Result<(), Complaint>, Violation> {
         let nodes = self.cluster.nodes();
         let began_ms = wall_us() / 1_000;
         let copies = match self.list_copies(&nodes).await? {
             Listing::Complete(copies) => copies,
-            Listing::Failed(problem) => return Ok(Some(problem)),
+            Listing::Failed(problem) => return Ok(Err(problem)),
         };
         let now = self.window(began_ms, wall_us() / 1_000);
 
         let owners = nodes.len().min(self.setup.replication);
         if let Some(problem) = replication_problem(&copies, owners) {
-            return Ok(Some(problem));
+            return Ok(Err(problem));
         }
-        Ok(self.model.keys().find_map(|key| self.value_problem(key, &copies, &now)))
+        let problem = self.model.keys().find_map(|key| self.value_problem(key, &copies, &now));
+        Ok(problem.map_or(Ok(()), Err))
     }
 
     /// Describes how the newest record of a key contradicts the map, if it does.

@@ -18,7 +18,7 @@ mod conditional;
 pub(super) mod contenders;
 pub(super) mod coverage;
 mod differential;
-mod errors;
+pub(super) mod errors;
 mod model;
 mod script_arity;
 mod script_cache;

@@ -92,6 +92,12 @@ impl Oracle {
     ) -> Result<(), Violation> {
         self.session = Session::new(self.session.number + 1, node, Levels::QUORUM);
         self.session.open().await;
+        if self.session.stream.is_none() {
+            return Err(Violation::new(
+                "liveness",
+                format!("n{node} does not accept connections after healing"),
+            ));
+        }
         self.exchange(steps).await.map(drop)
     }
 }

@@ -32,7 +32,10 @@ use madsim::time::Instant;
 
 pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};
-use super::{coverage::Sometimes, oracle::coverage::SessionEvent};
+use super::{
+    coverage::{Exemption, Sometimes},
+    oracle::coverage::SessionEvent,
+};
 use crate::{
     checklist::Lifecycle,
     coverage::CapacityEvent,
@@ -272,6 +275,11 @@ impl Recorder {
         let name = <&str>::from(event);
         self.log(name);
         self.count(Topic::Event, name);
+    }
+
+    /// Counts a check that did not apply.
+    pub fn exempt(&self, reason: Exemption) {
+        self.count(Topic::Event, <&str>::from(reason));
     }
 
     /// Counts an event of the workloads for client sessions.

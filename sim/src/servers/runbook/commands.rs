@@ -22,6 +22,7 @@ use crate::{
     servers::{
         client::reply_parser::Reply,
         cluster::refusals::{advised_limit, is_for_memory},
+        coverage::Exemption,
     },
 };
 
@@ -173,6 +174,9 @@ impl Session<'_, '_> {
         let summary = if reply.starts_with('{') { "a plan" } else { &reply };
         self.narrate(format!("n{via} answers {} with {summary:?}", request.text()));
         self.count(command);
+        if replies.is_empty() {
+            self.check_may_be_silent(via, &request)?;
+        }
 
         // Without a report, the node may be one ring ahead of the newest known.
         let epoch = field(&info_after, "epoch").parse().unwrap_or(self.newest().epoch() + 1);
@@ -215,6 +219,16 @@ impl Session<'_, '_> {
         self.orders.push(Order { command, via, members, epoch, plan, is_outstanding });
         self.is_quiet = false;
         Ok(!replies.is_empty())
+    }
+
+    /// Checks that a failure or a change can explain why a node has not replied to a request.
+    fn check_may_be_silent(&self, via: u32, request: &Request) -> Result<(), Violation> {
+        if self.is_quiet && self.healthy_nodes().contains(&via) {
+            let message = format!("n{via} of a healthy cluster does not answer {}", request.text());
+            return Err(Violation::new("P25", message));
+        }
+        self.run.recorder.exempt(Exemption::UnansweredCommand);
+        Ok(())
     }
 
     /// Checks that the member `me` was right to accept a request, or gave a true reason to refuse it.

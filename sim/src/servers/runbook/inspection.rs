@@ -21,6 +21,20 @@ use crate::{
 /// An inspection waits for an automatic eviction only if `--evict-after` is at most this long.
 const MAX_EVICTION_DELAY: Duration = Duration::from_secs(5);
 
+/// A way in which the cluster differs from the state that it must reach.
+pub(super) enum Deviation {
+    /// It may pass with time, and is a violation only if it lasts.
+    Pending(Violation),
+    /// It is a violation at once.
+    Fatal(Violation),
+}
+
+impl From<Violation> for Deviation {
+    fn from(violation: Violation) -> Self {
+        Self::Fatal(violation)
+    }
+}
+
 impl Session<'_, '_> {
     /// Inspects the cluster with the default timeout.
     pub(super) async fn inspect(&mut self) -> Result<(), Violation> {
@@ -30,11 +44,15 @@ impl Session<'_, '_> {
 
     /// Polls until the cluster has no deviation. One that lasts until the deadline is a violation.
     pub(super) async fn inspect_until(&mut self, deadline: Instant) -> Result<(), Violation> {
-        while let Some(violation) = self.deviation().await? {
-            if Instant::now() >= deadline {
-                return Err(violation);
+        while let Err(deviation) = self.check_state().await {
+            match deviation {
+                Deviation::Pending(_) if Instant::now() < deadline => {
+                    self.wait(2 * POLL_INTERVAL).await?
+                }
+                Deviation::Pending(violation) | Deviation::Fatal(violation) => {
+                    return Err(violation);
+                }
             }
-            self.wait(2 * POLL_INTERVAL).await?;
         }
 
         // The members' reports now agree with the failures.
@@ -53,14 +71,14 @@ impl Session<'_, '_> {
                 host.failed_at = None;
                 host.peers_at_failure.clear();
                 host.was_refused = false;
+                host.was_isolated = false;
             }
         }
         Ok(())
     }
 
-    /// Returns a way in which the cluster differs from the state that it must reach. `Ok(Some(_))` may pass with time,
-    /// whereas `Err(_)` is a violation at once.
-    async fn deviation(&mut self) -> Result<Option<Violation>, Violation> {
+    /// Checks that the cluster is in the state that it must reach.
+    async fn check_state(&mut self) -> Result<(), Deviation> {
         self.check_new_rings()?;
         self.restart_joiners()?;
         self.restart_stranded();
@@ -74,22 +92,22 @@ impl Session<'_, '_> {
         if let Some(unfinished) = unfinished {
             let message =
                 format!("{unfinished}, at ring {} with {:?} down", layout.epoch(), names(&down));
-            return Ok(Some(Violation::new("liveness", message)));
+            return Err(Deviation::Pending(Violation::new("liveness", message)));
         }
 
         // The starting nodes come first, because they are the likeliest to differ.
         let mut members = Vec::from_iter(&layout.members() - &down);
         members.sort_by_key(|id| !self.hosts[&layout.node_of(*id)].is_starting);
         for id in members {
-            if let Some(violation) = self.outdated_report(&layout, id).await? {
-                return Ok(Some(violation));
-            }
+            self.check_reports(&layout, id).await?;
         }
 
         // The checks above count only if their ring is still the newest.
         self.check_new_rings()?;
-        let has_changed = self.newest().epoch() != layout.epoch();
-        Ok(has_changed.then(|| Violation::new("liveness", "the ring keeps changing")))
+        if self.newest().epoch() != layout.epoch() {
+            return Err(Deviation::Pending(Violation::new("liveness", "the ring keeps changing")));
+        }
+        Ok(())
     }
 
     /// Restarts the processes whose joins were cancelled or refused, as their errors advise.

@@ -7,9 +7,11 @@
 //! | `service` | P25 availability: every kind of command is served |
 //! | `transitions` | P26 justified-changes: a command or a failure explains each ring. Also P24 |
 //! | `commands`, `reports` | P27 truthful-reports: refusals, `RING`, INFO and CLUSTER |
+//! | `catch_up` | P27 for the claims that a node is ready, or has compared its records with its peers |
 //! | `inspection` | Liveness: a change completes, unless a failure blocks it |
 
 mod balance;
+mod catch_up;
 mod commands;
 mod inspection;
 mod layout;
@@ -61,7 +63,7 @@ impl Run<'_> {
         }
 
         // The first ring is the baseline against which the next one is checked.
-        self.until("serve after startup", || self.read_failure()).await?;
+        self.until("serve after startup", || self.check_reads()).await?;
         let first = self.cluster.ledger().rings_after(Epoch(0)).pop_first();
         let (epoch, ring) = first.expect("a member journals its first ring");
         session.layouts.insert(epoch.0, Arc::new(Layout::new(ring)));

@@ -15,13 +15,14 @@ use kv::core::{quorum::Level, ring::MemberState, types::NodeId};
 use serde_json::{Value, json};
 
 use super::{
+    inspection::Deviation,
     layout::{Cause, Layout, Members, names},
     load::{pipeline, text_at},
     session::Session,
 };
 use crate::{
-    generate::capacity::BALLAST_RECORD_BYTES, properties::catalog::Guarantee,
-    scenario::runbook::RunbookEvent, servers::cluster::client_address,
+    properties::catalog::Guarantee,
+    servers::{cluster::client_address, coverage::Exemption},
 };
 
 /// A report needs no other node.
@@ -79,10 +80,13 @@ fn is_close(expected: &Value, found: &Value) -> bool {
     numbers.is_some_and(|(expected, found)| (expected - found).abs() < FRACTION_TOLERANCE)
 }
 
-/// Returns a violation if a member's reports contradict the expected facts.
-fn compare(me: NodeId, expected: &Value, found: &Value) -> Option<Violation> {
+/// Checks that a member's reports agree with the expected facts.
+fn compare(me: NodeId, expected: &Value, found: &Value) -> Result<(), Violation> {
     Guarantee::TruthfulReports.count_checks(1);
-    difference(expected, found).map(|difference| false_report(format!("{me} reports{difference}")))
+    match difference(expected, found) {
+        Some(difference) => Err(false_report(format!("{me} reports{difference}"))),
+        None => Ok(()),
+    }
 }
 
 /// Returns the field `members` of `RING`, as far as it follows from a ring alone.
@@ -166,28 +170,34 @@ fn ring_facts(layout: &Layout, me: NodeId) -> Value {
 }
 
 impl Session<'_, '_> {
-    /// Returns a part of a member's reports that is not true yet. Fails if a part that must be true at once is false.
-    pub(super) async fn outdated_report(
+    /// Checks a member's reports on the newest ring, and on the failures.
+    pub(super) async fn check_reports(
         &mut self,
         layout: &Layout,
         me: NodeId,
-    ) -> Result<Option<Violation>, Violation> {
+    ) -> Result<(), Deviation> {
         let node = layout.node_of(me);
         let down = self.down(layout);
         let expected = self.health_facts(layout, me, &down);
 
         // INFO is checked first, because it is much cheaper than the other reports.
         let info = self.run.text(node, &["INFO", "server", "memory", "node", "peers"]).await;
-        let mut found = json!({ "INFO": parse_fields(info.lines(), ':') });
-        let identity = json!({ "epoch": layout.epoch(), "node": me.to_string() });
-        if let Some(violation) = compare(me, &identity, &found["INFO"]) {
-            // Without a majority, the member need not have the newest ring.
-            return Ok(if layout.has_majority(&down) { Some(violation) } else { None });
+        if info.is_empty() {
+            return Err(Deviation::Pending(false_report(format!("{me} does not reply to INFO"))));
         }
 
-        if let Some(violation) = compare(me, &json!({ "INFO": expected["INFO"] }), &found) {
-            return Ok(Some(violation));
+        let mut found = json!({ "INFO": parse_fields(info.lines(), ':') });
+        let identity = json!({ "epoch": layout.epoch(), "node": me.to_string() });
+        if let Err(violation) = compare(me, &identity, &found["INFO"]) {
+            if layout.has_majority(&down) {
+                return Err(Deviation::Pending(violation));
+            }
+            self.run.recorder.exempt(Exemption::OldRingInMinority);
+            return Ok(());
         }
+
+        self.check_silent_peers(node, &info).await?;
+        compare(me, &json!({ "INFO": expected["INFO"] }), &found).map_err(Deviation::Pending)?;
 
         let commands = ["RING", "CLUSTER INFO", "CLUSTER NODES", "PING"];
         let replies =
@@ -202,15 +212,14 @@ impl Session<'_, '_> {
         found["RING"] = serde_json::from_str(&ring).unwrap_or_default();
 
         // The ring may have changed since INFO.
-        if let Some(violation) = compare(me, &identity, &found["RING"]) {
-            return Ok(Some(violation));
-        }
+        compare(me, &identity, &found["RING"]).map_err(Deviation::Pending)?;
 
         self.check_ring_facts(layout, me, &mut found)?;
-        Ok(compare(me, &expected, &found))
+        compare(me, &expected, &found).map_err(Deviation::Pending)
     }
 
-    /// Checks a member's reports on a ring that may soon be replaced.
+    /// Checks a member's reports on a ring that may soon be replaced. The node may be starting or leaving, so only an
+    /// inspection insists on a reply.
     pub(super) async fn check_ring_report(&mut self, node: u32) -> Result<(), Violation> {
         let replies = pipeline(&self.run.recorder, node, &["RING", "INFO node"], REPORT_TIMEOUT)
             .await
@@ -240,9 +249,7 @@ impl Session<'_, '_> {
         // The summary is prose, so only its verdict is compared, as a field of its own.
         let summary = found["RING"]["zone_summary"].as_str().unwrap_or_default();
         found["the summary of zones"] = json!(summary.starts_with("survives"));
-        if let Some(violation) = compare(me, &ring_facts(layout, me), found) {
-            return Err(violation);
-        }
+        compare(me, &ring_facts(layout, me), found)?;
 
         // The command line relies on this hash to see whether a change has completed.
         // Two rings must have the same hash exactly if they are equal apart from their changes in progress.
@@ -372,7 +379,9 @@ impl Session<'_, '_> {
         // Without a majority, a member that has never been ready waits for the silent peers whose links are still up.
         let may_wait =
             is_ok && !layout.has_majority(down) && self.may_be_starting(layout.node_of(me));
-        if !layout.ring.is_joint() && !may_wait {
+        if may_wait {
+            self.run.recorder.exempt(Exemption::StartingInMinority);
+        } else if !layout.ring.is_joint() {
             facts["INFO"]["ready"] = json!(u8::from(is_ok));
         }
         facts["CLUSTER INFO"] = json!({
@@ -388,69 +397,6 @@ impl Session<'_, '_> {
                 peers.into_iter().filter(|id| self.health_of(layout, *id, down) == Some("ok"));
             facts["CLUSTER NODES"] = json!(names(&serving.collect()));
         }
-    }
-
-    /// Checks that a process reports neither that it is ready nor that it is settled before it has its place and its records.
-    pub(super) async fn check_readiness(&mut self, node: u32) -> Result<(), Violation> {
-        let info = self.run.text(node, &["INFO", "server", "node"]).await;
-
-        // The report can be checked only if it names a member and a known ring.
-        let Ok(me) = field(&info, "node").parse::<NodeId>() else { return Ok(()) };
-        let Ok(epoch) = field(&info, "epoch").parse::<u64>() else { return Ok(()) };
-        let Some(layout) = self.layouts.get(&epoch).cloned() else { return Ok(()) };
-
-        let is_ready = field(&info, "ready") == "1";
-        self.host(node).is_starting = !is_ready;
-
-        let is_joining = layout.state(me) == Some(MemberState::Joining);
-        let lacks_place = self.awaits_zone(node, &layout) || is_joining;
-        if is_ready && lacks_place {
-            return Err(false_report(format!(
-                "{me} is ready at ring {}, before it has its place",
-                layout.epoch()
-            )));
-        }
-
-        // Readiness does not wait for a later change, so records are counted only on the final ring.
-        let is_final = !layout.ring.is_joint() && layout.epoch() == self.newest().epoch();
-        if is_final && self.hosts[&node].must_catch_up && self.claims_all_records(node, &info) {
-            self.check_caught_up(&layout, me, &info)?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether a node's options name a zone, but its ring precedes the first final ring with zones.
-    fn awaits_zone(&self, node: u32, layout: &Layout) -> bool {
-        let first_zoned =
-            self.layouts.values().find(|it| it.ring.has_zones() && !it.ring.is_joint());
-        self.run.cluster.options(node).zone.is_some()
-            && first_zoned.is_none_or(|zoned| layout.epoch() < zoned.epoch())
-    }
-
-    /// Returns whether a node's INFO implies that it has all of its records.
-    fn claims_all_records(&self, node: u32, info: &str) -> bool {
-        if field(info, "peers_to_compare").is_empty() && field(info, "records_behind") == "0" {
-            return true;
-        }
-
-        // Readiness does not wait for peers that are down.
-        let has_failed_peer =
-            self.hosts.iter().any(|(other, host)| *other != node && host.failed_at.is_some());
-        field(info, "ready") == "1" && !has_failed_peer
-    }
-
-    /// Checks that a member has at least as many records as its share of the ballast, the data that fills the cluster.
-    fn check_caught_up(&self, layout: &Layout, me: NodeId, info: &str) -> Result<(), Violation> {
-        let Some(ballast) = &self.ballast else { return Ok(()) };
-        self.count(RunbookEvent::CatchUp);
-
-        let due = ballast.bytes_on(&layout.ring, me) / BALLAST_RECORD_BYTES;
-        let held = field(info, "live_records").parse().unwrap_or(0);
-        if held < due {
-            let message = format!("{me} claims to have caught up, with {held} of {due} records");
-            return Err(false_report(message));
-        }
-        Ok(())
     }
 }
 

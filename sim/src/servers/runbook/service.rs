@@ -23,7 +23,9 @@ use crate::{
     scenario::runbook::RunbookEvent,
     servers::{
         POLL_INTERVAL,
+        checks::require,
         client::reply_parser::Reply,
+        coverage::Exemption,
         drills::expect,
         recorder::{Recorder, wall_us},
     },
@@ -105,6 +107,7 @@ async fn serve(
         let reply = replies.get(wrong).map(text);
         // A cluster that may be full is right to refuse writes.
         if may_be_full && reply.as_ref().is_some_and(|it| it.contains("OOM ")) {
+            recorder.exempt(Exemption::MayBeFull);
             return Ok(());
         }
         if Instant::now() >= deadline {
@@ -287,7 +290,7 @@ impl Session<'_, '_> {
             let limit = quorum_round_trip + allowance;
 
             let started = Instant::now();
-            pipeline(
+            let replies = pipeline(
                 &self.run.recorder,
                 node,
                 &["CONSISTENCY READ QUORUM", &format!("GET {key}")],
@@ -296,6 +299,11 @@ impl Session<'_, '_> {
             .await;
 
             Guarantee::Availability.count_checks(1);
+            if !matches!(replies.as_deref(), Some([_, Reply::Null(_)])) {
+                return Err(unavailable(format!(
+                    "n{node} of a healthy cluster answers a read of an absent key with {replies:?}"
+                )));
+            }
             if started.elapsed() > limit {
                 let time = started.elapsed();
                 return Err(unavailable(format!(
@@ -318,11 +326,13 @@ impl Session<'_, '_> {
 
         // The data can be read back only from a healthy cluster, and a lost disk can block it for good.
         if !self.is_quiet {
+            self.run.recorder.exempt(Exemption::BlockedForGood);
             return Ok(());
         }
+        self.count(RunbookEvent::ReadBack);
 
         let layout = self.newest();
-        let Some(first) = layout.members().pop_first() else { return Ok(()) };
+        let first = layout.members().pop_first().expect("a ring has a member");
         let via = layout.node_of(first);
         if let Some(ballast) = &self.ballast {
             ballast.read_back(self.run, via).await?;
@@ -343,10 +353,7 @@ impl Session<'_, '_> {
 
             // The counter may be higher, because an increment without a reply may have been applied.
             let is_intact = found == Some(keys.len() as i64) && count >= counts.last().copied();
-            if is_intact {
-                return None;
-            }
-            Some(format!(
+            require(is_intact, || format!(
                 "lost writes: n{via} finds {found:?} of {} keys, and the count {count:?} after {:?}",
                 keys.len(),
                 counts.last()

@@ -11,6 +11,7 @@ use madsim::time::Instant;
 use serde_json::Value;
 
 use super::{
+    catch_up::Unready,
     layout::{Layout, Members},
     load::Load,
 };
@@ -45,6 +46,14 @@ pub(super) struct Host {
     pub is_starting: bool,
     /// Whether that process started after the cluster was filled.
     pub must_catch_up: bool,
+    /// Whether it has been isolated since all members last saw each other alive.
+    pub was_isolated: bool,
+    /// Whether it is isolated, and has reported all its peers as silent.
+    pub has_noticed_isolation: bool,
+    /// Whether such an isolation has ended after the cluster was filled, and the node has yet to report that it is settled.
+    pub must_compare_again: bool,
+    /// Its last report during this step, if that was not ready.
+    pub last_unready: Option<Unready>,
 }
 
 /// A command that a node has accepted, or may have.
@@ -104,14 +113,14 @@ impl Session<'_, '_> {
         self.is_quiet = false;
         self.host(node).is_starting = true;
         self.host(node).must_catch_up = self.ballast.is_some();
+        self.host(node).must_compare_again = false;
     }
 
     /// Returns whether a node may not have been ready yet. One that a command or a failure has evicted rejoins by itself.
     pub fn may_be_starting(&self, node: u32) -> bool {
         let host = &self.hosts[&node];
-        let is_eviction =
-            |order: &Order| matches!(order.command, Command::Evict(_) | Command::ForceEvict(_));
-        host.is_starting || host.failed_at.is_some() || self.orders.iter().any(is_eviction)
+        let evicts_node = |order: &Order| matches!(order.command, Command::Evict(named) | Command::ForceEvict(named) if named == node);
+        host.is_starting || host.failed_at.is_some() || self.orders.iter().any(evicts_node)
     }
 
     /// Returns the nodes that have neither failed nor left.

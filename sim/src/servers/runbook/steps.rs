@@ -36,6 +36,11 @@ impl Session<'_, '_> {
         self.count(step);
         self.narrate(format!("the next step is {step:?}"));
 
+        // A step may change anything, so no report before it shows a node's state between two polls.
+        for host in self.hosts.values_mut() {
+            host.last_unready = None;
+        }
+
         match *step {
             Step::Wait(ms) => self.wait(Duration::from_millis(ms)).await?,
             Step::Fill => self.fill().await?,
@@ -124,6 +129,7 @@ impl Session<'_, '_> {
         self.host(node).outage = Some(if is_isolated { Outage::Isolated } else { Outage::Stopped });
 
         if is_isolated {
+            self.host(node).was_isolated = true;
             self.update_links();
         } else if is_durable && matches!(step, Step::Crash(_)) {
             cluster.crash(node);
@@ -203,6 +209,8 @@ impl Session<'_, '_> {
         host.is_known_down = false;
         match host.outage.take() {
             Some(Outage::Isolated) => {
+                let has_noticed = std::mem::take(&mut host.has_noticed_isolation);
+                host.must_compare_again |= has_noticed && self.ballast.is_some();
                 self.is_quiet = false;
                 self.update_links();
             }
@@ -293,11 +301,11 @@ impl Session<'_, '_> {
         }
     }
 
-    /// Lets time pass, and checks the new rings and the starting nodes meanwhile.
+    /// Lets time pass, and checks the new rings and the nodes that catch up meanwhile.
     pub(super) async fn wait(&mut self, time: Duration) -> Result<(), Violation> {
         let end = Instant::now() + time;
         while Instant::now() < end {
-            sleep(POLL_INTERVAL.min(end - Instant::now())).await;
+            sleep(self.poll_interval().min(end - Instant::now())).await;
             self.check_new_rings()?;
 
             // A ring's hash is stored once a report on it has been checked, so one report is enough for each ring.
@@ -305,12 +313,7 @@ impl Session<'_, '_> {
             if !is_reported && let Some(node) = self.healthy_nodes().first() {
                 self.check_ring_report(*node).await?;
             }
-
-            for node in self.healthy_nodes() {
-                if self.hosts[&node].is_starting {
-                    self.check_readiness(node).await?;
-                }
-            }
+            self.check_catch_up().await?;
         }
         Ok(())
     }

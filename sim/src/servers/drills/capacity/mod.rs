@@ -27,9 +27,20 @@ use crate::{
     scenario::capacity::CapacityDrill,
     servers::{
         POLL_INTERVAL, PROBE_PREFIX, Run,
-        cluster::{peer_address, refusals::advised_limit},
+        checks::{Complaint, require},
+        client::reply_parser::Reply,
+        cluster::{
+            peer_address,
+            refusals::{advised_limit, is_for_memory},
+        },
+        coverage::Exemption,
+        oracle::errors::{code, is_transient},
     },
 };
+
+/// The words of the refusals that an earlier step can explain: it may have left a change queued, or a member dead or gone.
+const STATE_REFUSALS: [&str; 5] =
+    ["is in progress", "are down", "would remain", "is not a member", "is no longer a member"];
 
 /// The state of the drill.
 struct Session<'a, 'b> {
@@ -149,45 +160,52 @@ impl Session<'_, '_> {
         let deadline = Instant::now() + REACTION_TIMEOUT;
         loop {
             self.poll().await?;
-            let Some(node) = self.unsettled_node().await else { return Ok(()) };
+            let Err(complaint) = self.check_settled().await else { return Ok(()) };
             if Instant::now() >= deadline {
-                let message =
-                    format!("the cluster failed to finish ring {} at n{node}", self.ring.epoch());
+                let epoch = self.ring.epoch();
+                let message = format!("the cluster failed to finish ring {epoch}: {complaint}");
                 return Err(Violation::new("liveness", message));
             }
         }
     }
 
-    /// Returns a node for which [`Self::settle`] must still wait. On a joint ring, that is any node.
-    async fn unsettled_node(&self) -> Option<u32> {
-        let nodes = self.nodes();
-        if self.ring.is_joint() {
-            return nodes.first().copied();
-        }
+    /// Checks the state for which [`Self::settle`] waits.
+    async fn check_settled(&self) -> Result<(), Complaint> {
+        require(!self.ring.is_joint(), || "it is joint".into())?;
 
+        let nodes = self.nodes();
         for node in &nodes {
             let view = self.run.ring(*node).await;
             let members = view["members"].as_array().into_iter().flatten();
             let live_peers = members.filter(|member| member["seems"] == "alive").count();
 
             let serves_ring = view["epoch"] == self.ring.epoch().0 && view["serves"] == true;
-            if !serves_ring || live_peers + 1 != nodes.len() {
-                return Some(*node);
-            }
+            require(serves_ring, || format!("n{node} does not serve it"))?;
+            require(live_peers + 1 == nodes.len(), || {
+                format!("n{node} has {live_peers} live peers")
+            })?;
         }
-        None
+        Ok(())
     }
 
     /// Checks that no member refuses writes for lack of memory, whichever keys it holds.
     async fn check_writes(&self) -> Result<(), Violation> {
         for node in self.nodes() {
-            let reply = self.run.text(node, &["SET", &format!("{PROBE_PREFIX}n{node}"), ""]).await;
-            let used = self.run.info_field(node, "memory", "used_memory_dataset").await;
-            if reply.starts_with("OOM ") || used > self.options(node).max_memory {
+            let key = format!("{PROBE_PREFIX}n{node}");
+            let reply = self.run.await_replies(node, &[vec!["SET", &key, ""]]).await?.remove(0);
+            let used = self.run.await_field(node, "memory", "used_memory_dataset").await?;
+
+            let limit = self.options(node).max_memory.unwrap_or(u64::MAX);
+            if code(&reply) == Some("OOM") || used > limit {
                 let message = format!(
-                    "n{node} holds {used:?} bytes after a ring change, and replies {reply:?}"
+                    "n{node} holds {used} bytes after a ring change, and replies {reply:?}"
                 );
                 return Err(Violation::new("P24", message));
+            }
+
+            // Memory is checked before a write is sent, so one that then lacks time or replicas has passed.
+            if !matches!(reply, Reply::Simple(_)) && !is_transient(&reply) {
+                return Err(violated(format!("unexpected reply: n{node} sent {reply:?} for SET")));
             }
         }
         Ok(())
@@ -207,7 +225,15 @@ impl Session<'_, '_> {
             }
             self.count(CapacityEvent::AdviceFollowed);
         }
-        Ok(!reply.starts_with("ERR "))
+
+        if !reply.starts_with("ERR ") {
+            return Ok(true);
+        }
+        if is_for_memory(&reply) || STATE_REFUSALS.iter().any(|words| reply.contains(words)) {
+            self.run.recorder.exempt(Exemption::CapacityStepRefused);
+            return Ok(false);
+        }
+        Err(violated(format!("unexpected reply: n{via} sent {reply:?} for {words:?}")))
     }
 
     /// Sends a command to the node `via`, and repeats it while there is no reply or the reply asks for a retry.
