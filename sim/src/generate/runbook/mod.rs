@@ -16,6 +16,7 @@ use harness::{
 };
 use kv::{
     core::{
+        quorum::Level,
         ring::{RING_SIZE, Weight},
         time::Micros,
     },
@@ -78,12 +79,23 @@ pub fn scenario(seed: u64) -> TunedScenario {
         // The check needs short timers, and the counter has a consensus register only with several replicas.
         cluster.config = with_default_timers(config);
         cluster.replication = replication.max(2);
+    } else if theme == Theme::Reconnection {
+        // The isolated node stays a member, and compares with a close peer before it has heard from a distant one.
+        let sync_every = Micros::from_millis(pick(&[100, 200], random));
+        cluster.config = NodeConfig { evict_after: Micros(0), sync_every, ..config };
+        cluster.replication = replication;
     } else {
         cluster.config = config;
         cluster.replication = replication;
     }
 
-    let server = server_with_journal(seed);
+    let mut server = server_with_journal(seed);
+    if theme == Theme::Reconnection {
+        // At ONE, an isolated node is rightly ready as soon as its links break.
+        server.default_read = Level::Quorum;
+        server.default_write = Level::Quorum;
+    }
+
     let has_weights = theme == Theme::Membership && random.random_bool(0.4);
     let reconfigurations = Vec::from_iter(placements(nodes, zones, has_weights, random));
     cluster.tuning =
@@ -112,7 +124,7 @@ fn idle_servers(seed: u64, random: &mut Random) -> TunedScenario {
 fn replication(theme: Theme, random: &mut Random) -> usize {
     let any = settings::draw("replication", random) as usize;
     match theme {
-        Theme::Memory | Theme::Failures => REPLICAS as usize,
+        Theme::Memory | Theme::Failures | Theme::Reconnection => REPLICAS as usize,
         Theme::Membership | Theme::FewMembers | Theme::Clocks => pick(&[1, 2, 3, 3, any], random),
     }
 }
@@ -122,6 +134,8 @@ fn zone_count(theme: Theme, random: &mut Random) -> u8 {
     if theme == Theme::Memory {
         // `memory_limits` assumes that each zone holds exactly one copy.
         pick(&[NO_ZONES, REPLICAS as u8], random)
+    } else if theme == Theme::Reconnection {
+        REPLICAS as u8
     } else {
         pick(&[NO_ZONES, NO_ZONES, NO_ZONES, 2, 3, 3, 4], random)
     }
@@ -164,6 +178,9 @@ fn runbook(theme: Theme, nodes: u32, zones: u8, random: &mut Random) -> Runbook 
 
     if theme == Theme::Memory {
         runbook.max_memory = memory_limits(nodes, zones != NO_ZONES, random);
+    } else if theme == Theme::Reconnection {
+        // A node revises its verdicts on two peers at times that differ by a few round trips to the distant one.
+        runbook.zone_delays_ms = vec![0, 0, pick(&[30, 50, 50], random)];
     } else if zones >= 3 && random.random_bool(0.4) {
         // Two zones are close and a third is distant, to check that reads use the nearest quorum.
         let near_ms = pick(&[0, 2], random);

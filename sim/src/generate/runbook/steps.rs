@@ -21,6 +21,12 @@ const MIN_CLOCK_ERROR_MS: u64 = 10;
 const HOUR_MS: u64 = 3_600_000;
 const YEAR_MS: u64 = 365 * 24 * HOUR_MS;
 
+/// One in this many seeds has the theme [`Theme::Reconnection`]. It is coprime to the number of the other themes, so that
+/// each of them yields as many seeds.
+const RECONNECTION_PERIOD: u64 = 8;
+/// The starts that a runbook of that theme interrupts.
+const INTERRUPTED_STARTS: u32 = 3;
+
 /// The kind of step that a runbook has most of.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Theme {
@@ -34,11 +40,17 @@ pub(super) enum Theme {
     Clocks,
     /// Membership changes among so few members that each one counts.
     FewMembers,
+    /// A member is cut off, mostly just after its start, and then finds its peers again.
+    Reconnection,
 }
 
 impl Theme {
-    /// Returns the theme of a seed. Consecutive seeds take the themes in turn.
+    /// Returns the theme of a seed. Consecutive seeds take the themes in turn, apart from the rarer last one.
     pub fn of(seed: u64) -> Self {
+        if seed % RECONNECTION_PERIOD == RECONNECTION_PERIOD - 1 {
+            return Self::Reconnection;
+        }
+
         let themes =
             [Self::Membership, Self::Memory, Self::Failures, Self::FewMembers, Self::Clocks];
         themes[(seed % themes.len() as u64) as usize]
@@ -52,6 +64,7 @@ impl Theme {
             Self::Memory => &[3, 4, 4, 5],
             Self::Failures => &[3, 4, 4, 5, 6],
             Self::Clocks => &[1, 2, 3, 3, 4],
+            Self::Reconnection => &[3, 3, 3, 4],
         }
     }
 }
@@ -72,6 +85,12 @@ pub(super) fn draw(theme: Theme, founders: u32, random: &mut Random) -> Vec<Step
         failed: Vec::new(),
         steps: Vec::new(),
     };
+
+    // This theme fills the cluster itself, and has only one episode.
+    if theme == Theme::Reconnection {
+        draw.episode(theme);
+        return draw.steps;
+    }
 
     // In some seeds node 1 is down while the cluster is filled, and so lags during the first changes. It takes three
     // founders to keep a majority meanwhile.
@@ -117,6 +136,7 @@ impl Draw<'_> {
             Theme::Memory => self.shrinkage(),
             Theme::Failures => self.outage(),
             Theme::Clocks => self.clock_error(),
+            Theme::Reconnection => self.reconnections(),
         }
     }
 
@@ -243,6 +263,27 @@ impl Draw<'_> {
         }
         self.fail();
         self.add_steps_up_to(3);
+    }
+
+    /// Isolates members that have not been ready yet, until they take their peers for down. Then one misses the ballast.
+    fn reconnections(&mut self) {
+        for _ in 0..INTERRUPTED_STARTS {
+            // The first two nodes are close to each other, and far from the third.
+            let node = pick(&[1, 2], self.random);
+            // A node waits 1.5 s for its peers to connect, and is not ready before. By then it must suspect one of them.
+            let running_ms = pick(&[300, 500], self.random);
+            // The verdicts take about 3 s, and the links break after 5 s.
+            let isolated_ms = self.random.random_range(3_000..6_500);
+
+            self.steps.extend([Step::Crash(node), Step::Recover(node), Step::Wait(running_ms)]);
+            self.steps.extend([Step::Isolate(node), Step::Wait(isolated_ms)]);
+            self.steps.extend([Step::Recover(node), Step::Wait(2_000)]);
+        }
+
+        // Within this time a node suspects all its peers.
+        let node = self.node();
+        self.steps.extend([Step::Isolate(node), Step::Wait(2_500), Step::Fill]);
+        self.steps.extend([Step::Recover(node), Step::Wait(500)]);
     }
 
     /// Steps one clock, several or all. The next `Heal` corrects them.
