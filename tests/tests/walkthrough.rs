@@ -940,13 +940,13 @@ fn documented_standalone_commands_work() {
 }
 
 #[test]
-#[ignore = "runs soak tests; run by `cargo verify --all`"]
+#[ignore = "runs soak tests; run by `cargo verify --long`"]
 fn engine_examples_and_soak_tests_work() {
     Scene::new(1).play(PROGRAMS);
 }
 
 #[test]
-#[ignore = "builds the engines; run by `cargo verify --all`"]
+#[ignore = "builds the engines; run by `cargo verify --long`"]
 fn engine_simulation_and_model_commands_work() {
     Scene::new(1).play(SIMULATIONS);
 }

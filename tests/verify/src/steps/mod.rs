@@ -43,7 +43,8 @@ const SWEEP_TESTS: [&str; 3] = [
 ];
 
 /// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
-const DEFERRED_TO_LONG: [&str; 6] = ["api", "async", "clients", "doc", "engines", "patches"];
+const DEFERRED_TO_LONG: [&str; 8] =
+    ["api", "async", "clients", "commands", "doc", "engines", "loom", "patches"];
 
 /// Returns the steps of all tiers.
 pub fn all(graph: &Graph) -> Vec<Step> {
