@@ -33,6 +33,19 @@ export async function shows(selector, pattern) {
   assert.match(text, pattern, `${selector} shows "${text}", not ${pattern}`);
 }
 
+/** Repeats a check until it passes, or throws its last error. @param {() => Promise<void>} check */
+export async function eventually(check) {
+  const deadline = Date.now() + TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() >= deadline) throw error;
+      await sleep(50);
+    }
+  }
+}
+
 /** @param {string} selector */
 export function hides(selector) {
   return page.locator(selector).waitFor({ state: "hidden" });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { arc, hides, page, row, run, screenshot, shows } from "./driver.js";
+import { arc, eventually, hides, page, row, run, screenshot, shows } from "./driver.js";
 
 const POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:";
 const FILES = new Map([
@@ -118,7 +118,11 @@ async function hundredMembersListProblemsFirstInBothThemes() {
 
 async function highlightFollowsPointerAndFocusAcrossPolls() {
   const opacity = (/** @type {string} */ id) => page.locator(arc(id)).evaluate((path) => Number(getComputedStyle(path).opacity));
-  assert.deepEqual([await opacity("n17"), await opacity("n2")], [1, 0.13]);
+  // On a busy machine a poll can time out, and its notice then moves another row under the pointer.
+  await eventually(async () => {
+    await page.hover(row("n17"));
+    assert.deepEqual([await opacity("n17"), await opacity("n2")], [1, 0.13]);
+  });
   await page.mouse.move(0, 0);
   assert.equal(await opacity("n2"), 1);
   await page.focus(row("n1"));
