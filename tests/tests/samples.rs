@@ -48,6 +48,10 @@ fn engine_loom_explores_the_queues_and_the_limits_of_clients() {
         "--profile=loom",
         "--config=profile.loom.package.kv.opt-level=0",
         "--config=target.'cfg(all())'.rustflags=['--cfg','loom']",
+        // A failing test can hang while it prints a backtrace on those stacks, or unwinds them.
+        "--config=env.LOOM_FAIL_FAST='1'",
+        "--config=env.RUST_BACKTRACE.value='0'",
+        "--config=env.RUST_BACKTRACE.force=true",
         "--target-dir=target/loom",
         "--package=kv",
         "--no-default-features",

@@ -15,7 +15,10 @@ thread_local! {
 }
 
 /// Prints the model's name at its first panic. Later may be too late: unwinding from a deadlock can abort the process.
+///
+/// With `LOOM_FAIL_FAST`, it then ends the process instead of unwinding.
 fn name_failures() {
+    const PANIC_EXIT_CODE: i32 = 101;
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let default = std::panic::take_hook();
@@ -24,6 +27,9 @@ fn name_failures() {
                 println!("\nfailing case: {case}");
             }
             default(panic);
+            if std::env::var_os("LOOM_FAIL_FAST").is_some() {
+                std::process::exit(PANIC_EXIT_CODE);
+            }
         }));
     });
 }
