@@ -4,6 +4,7 @@
 //! timestamp, so incrementing it is plain addition.
 
 use crate::core::{
+    elapsed::ElapsedClock,
     env::{Clock, Entry, Env},
     node_map::NodeMap,
     time::{ClockError, Micros, Timestamp},
@@ -12,6 +13,9 @@ use crate::core::{
 
 /// A hybrid logical clock. Its timestamps strictly increase: they are never behind the wall clock, and exceed every
 /// timestamp issued or observed, as well as the high-water mark that the previous incarnation journaled.
+///
+/// If it is further ahead of the wall clock than correct clocks can explain, it has a *lead*, and advances with the
+/// monotonic clock instead.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HybridClock {
     last: Timestamp,
@@ -21,6 +25,10 @@ pub struct HybridClock {
     start: Timestamp,
     /// The monotonic time at which the node started.
     started_at: Micros,
+    /// The latest time that is known to have passed.
+    elapsed: ElapsedClock,
+    /// The largest distance from the wall clock that is not a lead.
+    tolerance: Micros,
 }
 
 impl HybridClock {
@@ -29,20 +37,29 @@ impl HybridClock {
     pub const FLOOR_STEP: Micros = Micros(100_000);
     /// The longest that a node rejects writes because its clock started ahead.
     const MAX_STARTUP_WAIT: Micros = Micros(1_000_000);
+    /// The default bound on clock drift.
+    const DEFAULT_MAX_DRIFT: Micros = Micros(1_000_000);
 
     /// Creates a clock that starts at the journal's high-water mark, which is zero for a new journal.
     pub fn recovered(floor: Timestamp) -> Self {
-        Self { last: floor, floor, start: floor, started_at: Micros(0) }
+        Self::with_tolerance(floor, regression_tolerance(Self::DEFAULT_MAX_DRIFT))
+    }
+
+    /// Like [`HybridClock::recovered`], for a clock that may be `tolerance` ahead without a lead.
+    pub(crate) fn with_tolerance(floor: Timestamp, tolerance: Micros) -> Self {
+        let elapsed = ElapsedClock::default();
+        Self { last: floor, floor, start: floor, started_at: Micros(0), elapsed, tolerance }
     }
 
     /// Records the monotonic time at which the node starts.
     pub fn begin(&mut self, uptime: Micros) {
         self.started_at = uptime;
+        self.elapsed.observe(self.last, uptime);
     }
 
     /// Issues a timestamp above all earlier ones, and not behind the wall clock.
     pub fn issue(&mut self, env: &mut impl Env) -> Timestamp {
-        self.advance(env.now().max(self.last.successor()), env);
+        self.advance(self.time(env).max(self.last.successor()), env);
         self.last
     }
 
@@ -59,7 +76,25 @@ impl HybridClock {
         }
     }
 
-    /// Returns how much longer this clock's initial lead over the wall clock matters. A clock that starts at its
+    /// Takes note of a time that has passed elsewhere. It is not journaled, and matters only if it gives this clock a lead.
+    pub(crate) fn observe_time(&mut self, time: Timestamp, env: &impl Clock) {
+        self.elapsed.observe(time, env.uptime());
+    }
+
+    /// Returns the lead over the wall clock, which is zero unless the clocks have been set back.
+    #[inline]
+    pub(crate) fn lead(&self, env: &impl Clock) -> Micros {
+        let lead = self.elapsed.lead(env);
+        if lead > self.tolerance { lead } else { Micros(0) }
+    }
+
+    /// Returns the *hybrid time*: the wall clock plus the lead. The age of a version is measured against it.
+    #[inline]
+    pub(crate) fn time(&self, env: &impl Clock) -> Timestamp {
+        env.now().plus(self.lead(env))
+    }
+
+    /// Returns how much longer it matters that this clock started ahead of the wall clock. A clock that starts at its
     /// high-water mark is up to [`HybridClock::FLOOR_STEP`] ahead, and further after repeated restarts.
     ///
     /// A lead above `MAX_STARTUP_WAIT` existed before the restart, and the peers' clocks share it. They still
@@ -71,8 +106,8 @@ impl HybridClock {
         Micros(self.start.micros().saturating_sub(env.now().micros()).min(remaining))
     }
 
-    /// Returns how far this clock is ahead of the wall clock time `now`.
-    pub(crate) fn lead(&self, now: Timestamp) -> Micros {
+    /// Returns how far the latest timestamp is ahead of the wall clock time `now`.
+    pub(crate) fn ahead_of(&self, now: Timestamp) -> Micros {
         Micros(self.last.micros().saturating_sub(now.micros()))
     }
 
@@ -83,6 +118,7 @@ impl HybridClock {
 
     fn advance(&mut self, to: Timestamp, env: &mut impl Env) {
         self.last = to;
+        self.elapsed.observe(to, env.uptime());
         if to >= self.floor {
             self.floor = to.plus(Self::FLOOR_STEP);
             env.persist(Entry::ClockFloor(self.floor));
@@ -188,7 +224,7 @@ impl ClockGuard {
         }
         let now = env.now();
         if self.has_measured(peers) && self.has_majority_near(0) {
-            self.confirmed = Some((now, clock.lead(now)));
+            self.confirmed = Some((now, clock.ahead_of(now)));
             self.regressed_by = None;
         }
         // A lead that a majority has overruled proves nothing.
@@ -208,10 +244,9 @@ impl ClockGuard {
         self.regressed_peers = regressed.map(|(peer, _)| (peer, ())).collect();
     }
 
-    /// Returns how far a correct wall clock can be behind a journal. Versions may be `max_drift` ahead of true time,
-    /// the high-water mark one step ahead of them, and the clock and its measurement are each off by up to an eighth.
+    /// Returns how far a correct wall clock can be behind a journal.
     pub(crate) fn regression_tolerance(&self) -> Micros {
-        Micros(self.max_drift.0 + self.max_drift.0 / 4 + HybridClock::FLOOR_STEP.0)
+        regression_tolerance(self.max_drift)
     }
 
     /// Returns whether a majority of the measured clocks, including this node's, is near the clock with this offset.
@@ -256,7 +291,13 @@ impl ClockGuard {
         if ahead.0 > self.max_drift.0 / 8 {
             return Err(ClockError::StartedAhead(ahead));
         }
-        if peers == 0 {
+        self.check_offsets(peers, env)
+    }
+
+    /// Checks that the measurements of the peers' clocks confirm the wall clock.
+    #[inline]
+    pub(crate) fn check_offsets(&self, peers: usize, env: &impl Clock) -> Result<(), ClockError> {
+        if !self.is_on() || peers == 0 {
             return Ok(());
         }
         // The measurements say nothing about a clock that has jumped since, whether or not the shard has noticed that yet.
@@ -328,6 +369,12 @@ impl ClockGuard {
         self.offsets.retain(|node, _| is_member(node));
         self.measured.retain(|node, _| is_member(node));
     }
+}
+
+/// Returns how far a correct wall clock can be behind a journal. Versions may be `max_drift` ahead of true time, the
+/// high-water mark one step ahead of them, and the clock and its measurement are each off by up to an eighth.
+fn regression_tolerance(max_drift: Micros) -> Micros {
+    Micros(max_drift.0 + max_drift.0 / 4 + HybridClock::FLOOR_STEP.0)
 }
 
 /// Returns the lower median, so that of two clocks the one that is ahead is distrusted.
@@ -470,6 +517,46 @@ mod tests {
         assert_eq!(env.floors, [floor]);
         assert_eq!(clock.issue_next(&mut env), floor);
         assert_eq!(env.floors, [floor, floor.plus(HybridClock::FLOOR_STEP)]);
+    }
+
+    /// Returns a clock that has issued a timestamp an hour ahead, and whose wall clock is now corrected.
+    fn corrected() -> (HybridClock, FakeEnv) {
+        let mut env = FakeEnv { wall: NOW + HOUR.unsigned_abs(), ..FakeEnv::default() };
+        let mut clock = HybridClock::recovered(Timestamp(0));
+        clock.issue(&mut env);
+        env.wall = NOW;
+        (clock, env)
+    }
+
+    #[test]
+    fn lead_advances_with_the_monotonic_clock_until_the_wall_clock_catches_up() {
+        let (mut clock, mut env) = corrected();
+        let first = clock.issue(&mut env);
+        env.advance(8_000_000);
+        assert_eq!(clock.issue(&mut env).micros() - first.micros(), 7_000_000);
+
+        env.advance(4 * HOUR.unsigned_abs() - 8_000_000);
+        assert_eq!(clock.lead(&env), Micros(HOUR.unsigned_abs() / 2));
+        env.advance(4 * HOUR.unsigned_abs());
+        assert_eq!(clock.issue(&mut env), env.now());
+    }
+
+    #[test]
+    fn lead_is_not_set_back_by_a_newer_timestamp_that_arrives_late() {
+        let (mut clock, mut env) = corrected();
+        let first = clock.issue(&mut env);
+        env.advance(8_000_000);
+        let time = clock.time(&env);
+        clock.observe(first.plus(Micros(1)), &mut env);
+        assert_eq!(clock.time(&env), time);
+    }
+
+    #[test]
+    fn skew_within_the_tolerance_is_no_lead() {
+        let mut env = FakeEnv { wall: NOW, ..FakeEnv::default() };
+        let mut clock = HybridClock::recovered(Timestamp(0));
+        clock.observe(Timestamp::from_micros(NOW + 1_000_000), &mut env);
+        assert_eq!(clock.lead(&env), Micros(0));
     }
 
     const DRIFT: Micros = Micros(800_000);

@@ -8,6 +8,7 @@ pub mod compat;
 #[doc(hidden)]
 pub mod conditional;
 pub mod detector;
+mod elapsed;
 pub mod env;
 pub mod message;
 pub mod node_map;

@@ -158,6 +158,11 @@ impl<'a> RecordRef<'a> {
         Self { key, version: record.version, value, deadline }
     }
 
+    /// Returns the tombstone of a version.
+    pub(crate) fn tombstone(key: &'a [u8], version: Version) -> Self {
+        Self { key, version, value: None, deadline: None }
+    }
+
     /// Returns whether this record supersedes one of version `other`: last write wins.
     pub fn wins_over(&self, other: Version) -> bool {
         self.version > other

@@ -38,12 +38,12 @@ const LAYERS: [(&str, &str, &str); 11] = [
     (
         "kv/src",
         "core",
-        "canonical time < types < node_map record < ring < message quorum store < env < compat < clock detector session topology < shard < conditional",
+        "canonical time < types < node_map record < ring < message quorum store < env < compat elapsed < clock detector session topology < shard < conditional",
     ),
     (
         "kv/src",
         "core/shard",
-        "config < state < clock_probe lag rebalance repair replica < coordinator < step",
+        "config < state < lead < clock_probe lag rebalance repair replica < coordinator < step",
     ),
     ("kv/src", "node", "config sync < pause < io < compat durability < state < exec"),
     ("kv/src", "resp", "codec error glob < ttl < table < command < acl"),
@@ -52,11 +52,11 @@ const LAYERS: [(&str, &str, &str); 11] = [
         "server",
         "config < platform < shared < host net stats < storage < state < cluster < admin < http session < lifecycle",
     ),
-    ("kv/src", "cli", "args signals units < client < backup manual node ring transfer"),
+    ("kv/src", "cli", "signals units < args < client < backup manual node ring transfer"),
     (
         "sim/src",
         "",
-        "adapter coverage reference watchdog < scenario < compat < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
+        "adapter coverage exemptions reference watchdog < scenario < compat < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
     ),
     (
         "sim/harness/src",

@@ -25,11 +25,14 @@ use crate::core::{
 /// | 20 | fetches: batched reads from a coordinator that is not a replica |
 /// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status; rings with sections; each process's zone, weight and memory limits |
 /// | 22 | bundles of register messages |
-pub(crate) const NEWEST_PROTOCOL: u16 = 22;
+/// | 23 | the hybrid time of a clock that has a lead |
+pub(crate) const NEWEST_PROTOCOL: u16 = 23;
 /// The version that added flow control, latency probes and split batches.
 pub(crate) const WITH_FLOW_CONTROL: u16 = 21;
 /// The version that added bundles of register messages.
 const WITH_BUNDLES: u16 = 22;
+/// The version that added the hybrid time.
+const WITH_HYBRID_TIME: u16 = 23;
 /// The bytes to reserve for a short tagged message.
 const TYPICAL_MESSAGE_BYTES: usize = 32;
 
@@ -57,6 +60,8 @@ pub enum Payload<'a> {
     Latency(Encoded<'a>),
     /// Between register machines: several of their messages.
     RegisterBundle(EncodedBundle<'a>),
+    /// Shard to all shards of a peer: the sender's hybrid time, while that is ahead of its wall clock.
+    HybridTime(Encoded<'a>),
 }
 
 /// The byte that identifies each tagged message.
@@ -70,6 +75,7 @@ pub(crate) enum MessageTag {
     BatchAck = 4,
     Latency = 5,
     RegisterBundle = 6,
+    HybridTime = 7,
 }
 
 /// The content of a tagged message, which is decoded on demand.
@@ -104,6 +110,7 @@ impl Body {
                 }
                 Some((MessageTag::Script, content)) => Payload::Script(Encoded(content)),
                 Some((MessageTag::Latency, content)) => Payload::Latency(Encoded(content)),
+                Some((MessageTag::HybridTime, content)) => Payload::HybridTime(Encoded(content)),
                 Some((MessageTag::Batch, content)) => Payload::Batch(EncodedBatch(content)),
                 Some((MessageTag::BatchAck, content)) => {
                     Payload::BatchAck(EncodedBatchAck(content))
@@ -115,6 +122,7 @@ impl Body {
     /// Returns the oldest version of the peer protocol in which the message may be sent.
     fn min_protocol(&self) -> u16 {
         match self.payload() {
+            Payload::HybridTime(_) => WITH_HYBRID_TIME,
             Payload::KeyRequest(_)
             | Payload::Shard(_)
             | Payload::Topology(_)
@@ -182,12 +190,13 @@ impl Body {
     }
 
     /// Returns whether the message may be sent before the sender's records are durable. This holds for single-key
-    /// requests, batches of them, and clock probes.
+    /// requests, batches of them, and the messages of clocks.
     pub fn is_independent_of_records(&self) -> bool {
         matches!(
             self.payload(),
             Payload::KeyRequest(_)
                 | Payload::Batch(_)
+                | Payload::HybridTime(_)
                 | Payload::Shard(ShardBody::Probe { .. } | ShardBody::ProbeReply { .. })
         )
     }
@@ -318,6 +327,15 @@ mod tests {
         let body = Body::tagged_with(MessageTag::BatchAck, &ack, [&bytes[..]]);
         let answers = Message { epoch: Epoch(1), body }.unbatched().unwrap();
         assert!(answers.iter().map(|it| it.body.op().unwrap().sequence).eq(7..=10));
+    }
+
+    #[test]
+    fn hybrid_time_keeps_its_bytes_and_needs_protocol_23() {
+        let body = Body::tagged(MessageTag::HybridTime, &Timestamp(300));
+        assert_eq!(body, Body::Gossip(b"\0\x07\xac\x02".into()));
+
+        let message = Message { epoch: Epoch(1), body };
+        assert_eq!([22, 23].map(|version| message.clone().for_protocol(version).len()), [0, 1]);
     }
 
     #[test]

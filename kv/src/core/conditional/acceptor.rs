@@ -6,7 +6,7 @@ use super::{
     contents::{BATCH_LIFETIME, Batch},
     env::RegisterEnv,
     message::{Ballot, Proposal, Register, RegisterBody},
-    state::{Registers, elapsed, max_message_bytes},
+    state::{Registers, content_bytes, elapsed, max_message_bytes},
 };
 use crate::core::{
     env::Event,
@@ -80,13 +80,16 @@ impl Registers {
 
     /// Replaces a slot's register, and journals it if it has changed.
     pub(super) fn store(&mut self, slot: Slot, register: Register, env: &mut impl RegisterEnv) {
-        if self.registers.get(&slot) == Some(&register) {
+        let before = self.registers.get(&slot);
+        if before == Some(&register) {
             return;
         }
+        self.content_bytes -= before.map_or(0, content_bytes);
+        self.content_bytes += content_bytes(&register);
 
         env.persist_register(slot, Some(&register));
         if let Some(contents) = register.contents() {
-            self.observe_floor(contents);
+            self.observe_contents(contents, env);
         }
         // The tick empties the registers that stay occupied for too long.
         if register.contents().is_some_and(|contents| !contents.is_empty()) {
@@ -100,6 +103,7 @@ impl Registers {
     /// Submits an empty batch for each register that has kept its contents for a batch's lifetime. Its round completes
     /// the writes of a proposer that has failed, and drops what is no longer needed.
     pub(super) fn empty_idle_registers(&mut self, env: &mut impl RegisterEnv) {
+        let time = self.batch_time(env);
         let idle =
             self.occupied.iter().filter(|(_, since)| elapsed(**since, env) >= BATCH_LIFETIME);
         let mut bytes = 0;
@@ -113,9 +117,8 @@ impl Registers {
 
             self.occupied.insert(slot, env.uptime());
 
-            // Batches may live longer than this interval, and much longer after the clocks have been set back.
-            if contents.is_some_and(|contents| contents.must_stay(env.now(), self.batch_lifetime()))
-            {
+            // Batches may live longer than this interval.
+            if contents.is_some_and(|contents| contents.must_stay(time, self.batch_lifetime())) {
                 continue;
             }
 

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{
     command::Command,
     operation::max_value_bytes,
-    pacer::Pacer,
     small_map::{SmallList, SmallMap},
 };
 use crate::core::{
@@ -63,8 +62,10 @@ pub struct Contents {
 
 /// The inputs of a round, apart from the batches.
 pub(super) struct Circumstances {
-    /// The proposer's time.
+    /// The proposer's wall clock, which decides what has expired.
     pub now: Timestamp,
+    /// The lead of the hybrid clock of the slot's shard, by which versions age.
+    pub lead: Micros,
     pub gc_grace: Micros,
     pub write_lifetime: Micros,
     pub batch_lifetime: Micros,
@@ -74,19 +75,15 @@ pub(super) struct Circumstances {
 }
 
 impl Circumstances {
-    fn ago(&self, duration: Micros) -> Timestamp {
-        Timestamp::from_micros(self.now.micros().saturating_sub(duration.0))
-    }
-
     /// Returns the time that lies this many quarters of the grace period back, or zero if tombstones are kept forever.
     fn grace_ago(&self, quarters: u64) -> Timestamp {
         match self.gc_grace {
             Micros(0) => Timestamp(0),
-            grace => self.ago(Micros(grace.0 / 4 * quarters)),
+            grace => before(self.now.plus(self.lead), Micros(grace.0 / 4 * quarters)),
         }
     }
 
-    /// Returns whether a result may follow a version that was read at `read_at` or later.
+    /// Returns whether a result may follow a version that was read at `read_at` or later, by the wall clock.
     ///
     /// After the last step comes the next timestamp, which passes over any plain write with the same timestamp and a
     /// higher node id. The read must therefore begin after such a write has ended. The second half of the steps is
@@ -94,6 +91,9 @@ impl Circumstances {
     pub fn may_follow(&self, version: Version, read_at: Timestamp) -> bool {
         let paced_steps = u64::from(version.step().saturating_sub(MAX_STEP / 2));
         let min_age = self.write_lifetime.0 * paced_steps / u64::from(MAX_STEP.div_ceil(2));
+
+        // The wall clock may have been set back since the read.
+        let read_at = read_at.min(self.now).plus(self.lead);
         read_at.micros().saturating_sub(version.timestamp.micros()) >= min_age
     }
 
@@ -109,7 +109,18 @@ impl Circumstances {
     }
 }
 
+/// Returns the time that lies a duration before another.
+fn before(time: Timestamp, duration: Micros) -> Timestamp {
+    Timestamp::from_micros(time.micros().saturating_sub(duration.0))
+}
+
 impl Contents {
+    /// Returns a time that some member's clock has reached. A floor is at least a batch's lifetime behind it.
+    pub(super) fn time(&self) -> Timestamp {
+        let ids = self.applied.values().map(|(id, _)| *id);
+        ids.fold(self.floor.plus(BATCH_LIFETIME), Timestamp::max)
+    }
+
     /// Returns whether nothing remains to be written or answered.
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.applied.is_empty()
@@ -146,9 +157,9 @@ impl Contents {
 
     /// Drops the replies to batches that can no longer run, and the results that are so old that a purged tombstone may
     /// have deleted them.
-    pub(super) fn expire(&mut self, at: &Circumstances) {
+    pub(super) fn expire(&mut self, batch_time: Timestamp, at: &Circumstances) {
         // The floor rises as the entries go, so one or the other always keeps a batch from running twice.
-        let too_old = at.ago(at.batch_lifetime);
+        let too_old = before(batch_time, at.batch_lifetime);
         self.floor = self.floor.max(too_old);
         self.applied.retain(|_, (id, _)| !fires!(BATCH_LIFETIME, *id <= too_old));
         self.pending.retain(|_, record| record.version.timestamp >= at.grace_ago(3));
@@ -156,8 +167,6 @@ impl Contents {
 
     /// Runs a batch on the newer of each key's pending record and the one that was read at `read_at` or later. Skips a
     /// batch that has run before, is too old, or must be submitted again. Returns its replies, if they are known.
-    ///
-    /// The caller must have passed the batch through the [`Pacer`].
     pub(super) fn run(
         &mut self,
         batch: &Batch,
@@ -183,8 +192,7 @@ impl Contents {
 
         // If a key is using up its steps too fast, no command runs, and the coordinator resends the batch later.
         let mut records = batch.commands.iter().filter_map(|it| newest(&self.pending, &it.key));
-        let is_due = |version| at.may_follow(version, read_at) || Pacer::covers(version, read_at);
-        if !records.all(|record| is_due(record.version)) {
+        if !records.all(|record| at.may_follow(record.version, read_at)) {
             return None;
         }
 
@@ -288,6 +296,7 @@ mod tests {
     fn circumstances() -> Circumstances {
         Circumstances {
             now: Timestamp(0),
+            lead: Micros(0),
             gc_grace: Micros(0),
             write_lifetime: Micros(1_000_000),
             batch_lifetime: BATCH_LIFETIME,
@@ -300,7 +309,13 @@ mod tests {
     fn step_pacing_starts_halfway_and_ends_at_the_write_lifetime() {
         let may_follow = |step, age_us| {
             let version = (1..step).fold(Version::first_step(Timestamp(0)), |it, _| it.next_step());
-            circumstances().may_follow(version, Timestamp::from_micros(age_us))
+            let now = Timestamp::from_micros(age_us);
+            let by_wall_clock = Circumstances { now, ..circumstances() };
+            let by_lead = Circumstances { lead: Micros(age_us), ..circumstances() };
+
+            let may_follow = by_wall_clock.may_follow(version, now);
+            assert_eq!(by_lead.may_follow(version, Timestamp(0)), may_follow);
+            may_follow
         };
         assert!(may_follow(MAX_STEP / 2, 0));
         assert!(!may_follow(MAX_STEP / 2 + 1, 0));

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::VecDeque, mem, slice, sync::Arc};
 use super::{
     backoff::Backoff,
     command::{Command, Mode},
-    contents::{BATCH_LIFETIME, Batch},
+    contents::Batch,
     env::RegisterEnv,
     message::RegisterBody,
     operation::max_value_bytes,
@@ -132,7 +132,7 @@ impl Registers {
         env.count_register_event(Event::ConditionalBatchSubmitted, 1);
         env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
 
-        self.last_batch_id = self.next_batch_id(env.now());
+        self.last_batch_id = self.next_batch_id(env);
         let batch =
             Arc::new(Batch { coordinator: self.process(), id: self.last_batch_id, commands });
 
@@ -146,17 +146,12 @@ impl Registers {
     }
 
     /// Returns an id that the registers accept, even after the clocks have been set back.
-    fn next_batch_id(&self, now: Timestamp) -> Timestamp {
+    fn next_batch_id(&self, env: &mut impl RegisterEnv) -> Timestamp {
         // A register refuses a batch below the coordinator's last.
-        let id = now.max(self.last_batch_id.successor());
-        if self.highest_floor < now {
-            return id;
-        }
+        let lowest = self.last_batch_id.successor();
 
-        probe!(crate::knobs::reach("clocks: a floor was ahead"));
-
-        // A floor never falls. The margin is for those of the slots that this node does not replicate.
-        id.max(self.highest_floor.plus(BATCH_LIFETIME))
+        // The clock may have jumped while these commands were queued. Its time must not reach the other members.
+        if env.check_clock().is_ok() { self.batch_time(env).max(lowest) } else { lowest }
     }
 
     fn backoff(&self, batch: &Batch, env: &impl RegisterEnv) -> Backoff {

@@ -50,7 +50,7 @@ impl Registers {
 
         // This replica is the only majority, so its record is current. The read and the write happen in one step, and
         // nothing can come between them.
-        let at = self.circumstances(env.now(), shard.horizon(slot));
+        let at = self.circumstances(env.now(), shard.lead(env), shard.horizon(slot));
         let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
         if current.as_ref().is_some_and(|record| !at.may_follow(record.version, at.now)) {
             return None;

@@ -77,6 +77,19 @@ pub trait RegisterEnv: Clock {
     /// Returns a slot's GC horizon at this node.
     fn horizon(&self, slot: Slot) -> Timestamp;
 
+    /// Returns a slot's GC horizon at this node, and the lead of its shard's hybrid clock over the wall clock.
+    fn horizon_and_lead(&self, slot: Slot) -> (Timestamp, Micros) {
+        (self.horizon(slot), Micros(0))
+    }
+
+    /// Returns the lead of the node's hybrid clock over the wall clock, which is zero unless the clocks were set back.
+    fn lead(&mut self) -> Micros {
+        Micros(0)
+    }
+
+    /// Reports to the node's hybrid clock that a time has passed.
+    fn observe_time(&mut self, _time: Timestamp) {}
+
     /// Arms the only timer.
     fn set_tick(&mut self, after: Micros);
 

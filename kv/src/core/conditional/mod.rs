@@ -12,6 +12,7 @@
 
 mod acceptor;
 mod backoff;
+mod batch_time;
 mod command;
 mod contents;
 mod coordinator;
@@ -22,7 +23,6 @@ mod float;
 mod latency;
 mod message;
 mod operation;
-mod pacer;
 mod proposer;
 mod proposers;
 mod slot_map;

@@ -19,7 +19,6 @@ use super::{
     contents::{Batch, Circumstances, Contents, Process},
     env::RegisterEnv,
     message::{Ballot, Proposal, RegisterBody, Round},
-    pacer::Pacer,
     proposers::{Answer, ChosenRound, Phase, Proposer, WaitingBatch, Write},
     small_map::{SmallList, SmallMap},
     state::{Purpose, Registers, ShardRequest, elapsed, max_message_bytes},
@@ -81,7 +80,6 @@ impl Registers {
             waiting: SmallMap::new(),
             writes: SmallMap::new(),
             chosen: SmallList::new(),
-            pacer: Pacer::default(),
         };
         self.request_votes(slot, &proposer, env);
         Box::new(proposer)
@@ -269,9 +267,12 @@ impl Registers {
                 return;
             }
 
-            let at = self.circumstances(env.now(), env.horizon(slot));
+            let (horizon, lead) = env.horizon_and_lead(slot);
+            let at = self.circumstances(now, lead, horizon);
             let learners = self.coordinators_below_floor(slot, &proposer, now);
-            let answers = proposer.compute(&at, slot, &mut self.coordinator_turns, env.uptime());
+            let batch_time = self.batch_time(env);
+            let turns = &mut self.coordinator_turns;
+            let answers = proposer.compute(&at, batch_time, slot, turns, env.uptime());
 
             // The round is proposed even if it changes nothing. Only the votes prove that the ballot is still valid,
             // and so that the replies rest on current results.
@@ -403,12 +404,13 @@ impl Proposer {
     fn compute(
         &mut self,
         at: &Circumstances,
+        batch_time: Timestamp,
         slot: Slot,
         turns: &mut Turns<Process>,
         uptime: Micros,
     ) -> SmallList<Answer> {
         let mut contents = Contents::clone(&self.contents);
-        contents.expire(at);
+        contents.expire(batch_time, at);
 
         // A result leaves the register once a majority has stored it, since any read that starts later finds it.
         let is_written = |key: &Key, record: &Record| {
@@ -438,12 +440,6 @@ impl Proposer {
                 && self.waiting[&coordinator].is_ready(slot, turns, at.now)
                 && let Some(WaitingBatch { batch, arrived_at, read, .. }) =
                     self.waiting.remove(&coordinator)
-                && self.pacer.admits(
-                    read.values().chain(contents.pending.values()),
-                    arrived_at,
-                    at.write_lifetime,
-                    uptime,
-                )
                 && let Some(replies) = contents.run(&batch, &read, arrived_at, at)
             {
                 if turns.holder(slot, &batch.commands) == Some(coordinator) {

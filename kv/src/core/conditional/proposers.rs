@@ -6,7 +6,6 @@ use super::{
     backoff::Backoff,
     contents::{Batch, Contents, Process},
     message::{Proposal, Round},
-    pacer::Pacer,
     slot_map::SlotMap,
     small_map::{SmallList, SmallMap},
 };
@@ -96,7 +95,6 @@ pub(super) struct Proposer {
     pub(super) writes: SmallMap<Key, Write>,
     /// The replies of chosen rounds that wait for writes, oldest first.
     pub(super) chosen: SmallList<ChosenRound>,
-    pub(super) pacer: Pacer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -48,10 +48,12 @@ pub struct Registers {
     pub(super) in_flight: usize,
     pub(super) failover: Failover,
     pub(super) last_batch_id: Timestamp,
-    /// The highest floor of any register that this node has seen.
-    pub(super) highest_floor: Timestamp,
+    /// The highest time in any register that this node has seen.
+    pub(super) highest_time: Timestamp,
     /// The acceptor's registers, each made at first use.
     pub(super) registers: SlotMap<Register>,
+    /// The approximate size of their contents, in bytes.
+    pub(super) content_bytes: usize,
     /// The registers with contents, each with the uptime of its last change.
     pub(super) occupied: SlotMap<Micros>,
     pub(super) proposers: Proposers,
@@ -139,7 +141,7 @@ impl Registers {
         let is_occupied =
             |register: &Register| register.contents().is_some_and(|it| !it.is_empty());
         let occupied = registers.iter().filter(|(_, register)| is_occupied(register));
-        let floors = registers.values().filter_map(|register| Some(register.contents()?.floor));
+        let contents = registers.values().filter_map(Register::contents);
 
         Self {
             client_turns: Turns::new(config.request_timeout),
@@ -155,7 +157,8 @@ impl Registers {
             in_flight: 0,
             failover: Failover::default(),
             last_batch_id: Timestamp(0),
-            highest_floor: floors.max().unwrap_or_default(),
+            highest_time: contents.clone().map(Contents::time).max().unwrap_or_default(),
+            content_bytes: contents.map(Contents::bytes).sum(),
             occupied: occupied.map(|(slot, _)| (*slot, Micros(0))).collect(),
             registers: registers.into_iter().collect(),
             proposers: Proposers::new(),
@@ -178,8 +181,12 @@ impl Registers {
 
     /// Returns the approximate size of the registers in the journal, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        let contents = self.occupied.keys().filter_map(|slot| self.registers.get(slot)?.contents());
-        self.registers.len() * EMPTY_REGISTER_BYTES + contents.map(Contents::bytes).sum::<usize>()
+        self.registers.len() * EMPTY_REGISTER_BYTES + self.content_bytes
+    }
+
+    /// Returns the approximate size of the results and the replies that the registers hold, in bytes.
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.content_bytes
     }
 
     /// Returns whether a request to a shard comes from this machine.
@@ -188,8 +195,13 @@ impl Registers {
         request.is_of_proposer()
     }
 
-    /// Returns the inputs of a round at this time, in a slot with this GC horizon.
-    pub(super) fn circumstances(&self, now: Timestamp, horizon: Timestamp) -> Circumstances {
+    /// Returns the inputs of a round at this time, in a slot with this lead and GC horizon.
+    pub(super) fn circumstances(
+        &self,
+        now: Timestamp,
+        lead: Micros,
+        horizon: Timestamp,
+    ) -> Circumstances {
         let RegisterConfig { gc_grace, write_lifetime, .. } = self.config;
         // Only another member can have a plain write in flight.
         let write_lifetime =
@@ -197,6 +209,7 @@ impl Registers {
         let batch_lifetime = self.batch_lifetime();
         Circumstances {
             now,
+            lead,
             gc_grace,
             write_lifetime,
             batch_lifetime,
@@ -211,9 +224,11 @@ impl Registers {
         BATCH_LIFETIME.max(self.config.write_lifetime)
     }
 
-    /// Takes note of the floor of a register.
-    pub(super) fn observe_floor(&mut self, contents: &Contents) {
-        self.highest_floor = self.highest_floor.max(contents.floor);
+    /// Removes a slot's register.
+    pub(super) fn remove_register(&mut self, slot: Slot) {
+        let removed = self.registers.remove(&slot);
+        self.content_bytes -= removed.as_ref().map_or(0, content_bytes);
+        self.occupied.remove(&slot);
     }
 
     pub(super) fn process(&self) -> Process {
@@ -259,6 +274,11 @@ fn assert_message_bounds(body: &RegisterBody) {
         | RegisterBody::Pull(_)
         | RegisterBody::InProgress => {}
     }
+}
+
+/// Returns the approximate size of a register's contents, in bytes.
+pub(super) fn content_bytes(register: &Register) -> usize {
+    register.contents().map_or(0, Contents::bytes)
 }
 
 pub(super) fn max_message_bytes() -> usize {

@@ -73,7 +73,7 @@ impl Registers {
             RegisterBody::Accept(slot, proposal) if self.owns(slot) => {
                 self.on_accept(from, slot, proposal, env)
             }
-            RegisterBody::Accept(_, (_, contents)) => self.observe_floor(&contents),
+            RegisterBody::Accept(_, (_, contents)) => self.observe_contents(&contents, env),
             RegisterBody::Promise(slot, ballot, accepted) => {
                 self.on_promise(from, slot, ballot, accepted, env)
             }

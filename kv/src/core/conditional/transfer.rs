@@ -21,8 +21,7 @@ impl Registers {
         // A slot is lost only once a ring without this replica is decided, so its register is not needed any more.
         let lost = self.registers.keys().copied().filter(|slot| !self.owns(*slot));
         for slot in Vec::from_iter(lost) {
-            self.registers.remove(&slot);
-            self.occupied.remove(&slot);
+            self.remove_register(slot);
             env.persist_register(slot, None);
         }
 

@@ -138,6 +138,19 @@ pub(crate) fn indices(mut items: u64) -> impl Iterator<Item = usize> + Clone {
 }
 
 impl<'a> BatchItem<'a> {
+    /// Returns the read that compares a replica's record with this one.
+    ///
+    /// A tombstone has the version of the value that has expired into it, so a replica's agreement would not show
+    /// which of them it holds. Its record is fetched instead.
+    #[inline]
+    pub(crate) fn comparison(index: u8, key: &'a [u8], record: Option<&Record>) -> Self {
+        let request = match record {
+            Some(Record { value: None, .. }) => ItemRequest::Fetch,
+            _ => ItemRequest::Read(record.map(|record| record.version)),
+        };
+        Self { index, key, request }
+    }
+
     /// Returns the write of a record.
     pub(crate) fn write(
         index: u8,

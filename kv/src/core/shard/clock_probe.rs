@@ -35,7 +35,7 @@ impl Shard {
     /// clock can be.
     #[cfg(feature = "server")]
     pub(crate) fn lag_behind_journal(&self, now: Timestamp) -> Option<Micros> {
-        Some(self.clock.lead(now)).filter(|lag| *lag > self.guard.regression_tolerance())
+        Some(self.clock.ahead_of(now)).filter(|lag| *lag > self.guard.regression_tolerance())
     }
 
     /// Returns the delay until the next probe. Writes are rejected while too few clocks are measured, so probes are
@@ -104,6 +104,9 @@ impl Shard {
         self.guard.measured(peer, sent, now, env);
         self.guard.drop_stale_measurements(self.peer_count(), env.uptime());
         self.guard.find_regressions(self.peer_count(), &self.clock, env);
+        self.send_hybrid_time(peer, env);
+        self.check_lead(env);
+
         let round_trip = round_trip.max(1);
         self.round_trips.retain(|peer| self.ring.has(peer) && !self.silent.contains(&peer));
         self.round_trips.record(&self.ring, peer, round_trip);

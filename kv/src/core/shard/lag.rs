@@ -13,8 +13,8 @@ pub struct Lag {
     pub slots_to_pull: usize,
     /// Slots that belong to other nodes and are still to be handed over or dropped.
     pub slots_to_hand_over: usize,
-    /// Peers with which anti-entropy is pending: no pass has completed since the last start, ring change or pause, or
-    /// the peer did not respond, or the last pass found records missing here. Records whose writes may still be in
+    /// Peers with which anti-entropy is pending: no pass has completed since the last start, ring change, pause or
+    /// broken link, or the peer does not respond, or the last pass found records missing here. Records whose writes may still be in
     /// flight do not count as missing.
     ///
     /// This includes peers that are down, since their contents are unknown.

@@ -5,6 +5,7 @@ mod clock_probe;
 mod config;
 mod coordinator;
 mod lag;
+mod lead;
 mod rebalance;
 mod repair;
 mod replica;

@@ -77,7 +77,7 @@ impl Shard {
             Input::Message(from, message) => self.message(from, message, env),
             Input::Timer(timer) => self.timer(timer, env),
             Input::Ring(ring) => self.adopt(ring, env),
-            Input::Silent(members) => self.silent = members,
+            Input::Silent(members) => self.set_silent(members),
             Input::Paused => self.on_pause(env),
             Input::GivenUp(requests) => self.on_abandoned(&requests, env),
         }
@@ -98,7 +98,7 @@ impl Shard {
         }
     }
 
-    /// Handles peers' tagged messages: batches, and their acknowledgements.
+    /// Handles peers' tagged messages: batches, their acknowledgements, and the hybrid time.
     #[doc(hidden)]
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
@@ -112,6 +112,11 @@ impl Shard {
                         ack.items |= self.on_fetched(*from, ack.first, fetched, env);
                         self.on_batch_ack(*from, ack, env);
                         self.limit_detached_puts(env);
+                    }
+                }
+                Payload::HybridTime(encoded) => {
+                    if let Some(time) = encoded.decode() {
+                        self.on_hybrid_time(*from, time, env);
                     }
                 }
                 // Batches are served together, above. The node routes the others elsewhere.
@@ -157,6 +162,8 @@ impl Shard {
         match body {
             // Clock probes and merges are valid at any epoch, because they count toward no quorum.
             ShardBody::Probe { shard, sent } => {
+                // The hybrid time goes first, so that the peer has it before the reply lets it coordinate writes.
+                self.send_hybrid_time(from, env);
                 let now = env.now();
                 self.send(from, ShardBody::ProbeReply { shard, sent, now }, env);
             }
@@ -286,6 +293,7 @@ impl Shard {
                 if self.should_probe() {
                     self.probe(env);
                 }
+                self.journal_lead(env);
                 env.set_timer(ShardTimer::Probe, self.next_probe_delay());
             }
             ShardTimer::Pull => {

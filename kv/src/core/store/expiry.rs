@@ -4,7 +4,7 @@
 
 use super::{Store, cells::CellId, expiry_index::BLOCK_CELLS, leaf::Counts, slot_hash};
 use crate::core::{
-    record::RecordRef,
+    record::{RecordRef, Version},
     ring::slot_of,
     time::Timestamp,
     types::{Key, Slot},
@@ -28,6 +28,16 @@ impl Store {
     /// Continues the sweep for the cost of reading about `limit` records. Expired values become tombstones of the same
     /// version, so that no digest changes. Returns their number, and whether the sweep is complete.
     pub fn expire(&mut self, limit: usize, now: Timestamp) -> (usize, bool) {
+        self.expire_with(limit, now, |_| {})
+    }
+
+    /// Like [`Store::expire`], and passes each new tombstone to `on_expired`.
+    pub(crate) fn expire_with(
+        &mut self,
+        limit: usize,
+        now: Timestamp,
+        mut on_expired: impl FnMut(&RecordRef<'_>),
+    ) -> (usize, bool) {
         let mut expired = Vec::new();
         let mut budget = limit.max(1).saturating_mul(BOUNDS_PER_RECORD);
         while budget > 0
@@ -37,7 +47,8 @@ impl Store {
             budget = budget.saturating_sub(1 + read * BOUNDS_PER_RECORD);
         }
         for key in expired.iter() {
-            self.expire_key(key.as_bytes());
+            let version = self.expire_key(key.as_bytes());
+            on_expired(&RecordRef::tombstone(key.as_bytes(), version));
         }
         (expired.len(), !self.expiries.is_sweeping())
     }
@@ -66,8 +77,8 @@ impl Store {
         cells.len()
     }
 
-    /// Replaces an expired value with a tombstone of the same version.
-    pub(crate) fn expire_key(&mut self, key: &[u8]) {
+    /// Replaces an expired value with a tombstone of the same version, and returns that version.
+    pub(crate) fn expire_key(&mut self, key: &[u8]) -> Version {
         let slot = slot_of(key, self.size);
         let fingerprint = self.fingerprint(key);
         let state = self.slots.find_mut(slot_hash(slot), |state| state.slot == slot);
@@ -77,7 +88,7 @@ impl Store {
             |cell_id| self.cells.get_if_key(cell_id, key).map(|cell| (cell_id, cell.version));
         let (at, (cell_id, version)) =
             leaf.find(fingerprint, inspect).expect("the sweep just found the key");
-        let tombstone = RecordRef { key, version, value: None, deadline: None };
+        let tombstone = RecordRef::tombstone(key, version);
         let is_replaced = self.cells.replace(cell_id, &tombstone);
         leaf.counts.subtract(Counts { tombstones: 0, expiring: 1 });
         leaf.counts.add(Counts::of(&tombstone));
@@ -92,6 +103,7 @@ impl Store {
         if !is_replaced {
             self.free(cell_id);
         }
+        version
     }
 }
 
@@ -100,9 +112,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::core::record::Record;
     use crate::core::{
-        record::Version,
+        record::Record,
         types::{NodeId, Value},
     };
 
@@ -113,6 +124,22 @@ mod tests {
         let version = Version { timestamp: Timestamp(time), node: NodeId(1) };
         let value = Some(Value::trusted("v").until(expires_ms.try_into().ok()));
         store.merge(slot_of(&key, SIZE), &key, &Record { version, value });
+    }
+
+    #[test]
+    fn tombstone_of_an_expired_value_wins_in_either_order() {
+        let mut store = Store::new(1, SIZE);
+        put(&mut store, 0, 1, 9);
+        let slot = slot_of("00000", SIZE);
+        let value = store.get("00000").unwrap();
+        let digest = store.digest(slot);
+
+        let tombstone = Record { value: None, ..value.clone() };
+        assert!(store.merge(slot, "00000", &tombstone));
+        assert!(!store.merge(slot, "00000", &tombstone));
+        assert!(!store.merge(slot, "00000", &value));
+        assert_eq!((store.get("00000"), store.digest(slot)), (Some(tombstone), digest));
+        store.check();
     }
 
     #[test]

@@ -174,7 +174,7 @@ impl Store {
     }
 
     /// Merges a record into `slot`, which must be its key's. Returns whether the record was stored, because the key was
-    /// absent or older.
+    /// absent or older, or because the record is the tombstone of its expired value.
     pub fn merge(
         &mut self,
         slot: Slot,
@@ -203,7 +203,9 @@ impl Store {
         let cell_id = if let Some((at, (mut cell_id, old_version, old_counts))) =
             leaf.find(fingerprint, inspect)
         {
-            if !record.wins_over(old_version) {
+            let is_expiry =
+                record.version == old_version && !record.is_live() && old_counts.expiring > 0;
+            if !record.wins_over(old_version) && !is_expiry {
                 return false;
             }
             change ^= record_digest(key_hash, old_version);

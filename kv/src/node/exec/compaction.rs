@@ -142,9 +142,8 @@ fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
     if let Entry::Record(key, record) = &entry
         && record.value.as_ref().is_some_and(|value| value.deadline().is_some())
     {
-        // The value may have expired into a tombstone, which is smaller.
-        let held = shard.record(key).filter(|held| held.version == record.version);
-        return held.map(|held| Entry::Record(key.clone(), held));
+        // The value may have expired into a tombstone of the same version, which has an entry of its own.
+        return (shard.record(key).as_ref() == Some(record)).then_some(entry);
     }
 
     let is_live = match entry.item() {

@@ -57,8 +57,15 @@ struct RegisterStep<'a, 'b, P: Ports> {
     bundler: Bundler,
     /// The inputs that this step has yet to handle, including the machine's messages to itself.
     inputs: VecDeque<RegisterInput>,
-    /// The result of the clock check, or `None` before it has run. It locks a shard, so it runs at most once in a step.
-    clock: Option<Result<(), ClockError>>,
+    /// The state of the clock, or `None` before it is read. That locks a shard, so it is kept for the step.
+    clock: Option<ClockState>,
+}
+
+/// What the first shard knows of the node's clock. Every shard receives the peers' measurements and hybrid times.
+#[derive(Clone, Copy)]
+struct ClockState {
+    check: Result<(), ClockError>,
+    lead: Micros,
 }
 
 impl<P: Ports> Node<P> {
@@ -114,6 +121,12 @@ impl<P: Ports> Node<P> {
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn slow_members(&self) -> Arc<BTreeSet<NodeId>> {
         self.registers.lock().machine.slow.clone()
+    }
+
+    /// Returns the approximate size of the results and the replies that the registers hold, in bytes.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn register_bytes(&self) -> usize {
+        self.registers.lock().machine.content_bytes()
     }
 
     /// Starts the register machine.
@@ -310,6 +323,15 @@ impl<P: Ports> RegisterStep<'_, '_, P> {
         }
     }
 
+    fn clock_state(&mut self) -> ClockState {
+        *self.clock.get_or_insert_with(|| {
+            self.node.inspect(0, |shard| ClockState {
+                check: shard.check_clock(self.held),
+                lead: shard.lead(self.held),
+            })
+        })
+    }
+
     /// Returns the outbox for the outputs that depend on no register.
     /// Until this incarnation is durable, that is the held one.
     fn early(&mut self) -> &mut Outbox {
@@ -350,9 +372,21 @@ impl<P: Ports> Clock for RegisterStep<'_, '_, P> {
 
 impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     fn check_clock(&mut self) -> Result<(), ClockError> {
-        // Every shard receives the measurements of the peers' clocks, so the first one can answer.
-        let check = || self.node.inspect(0, |shard| shard.check_clock(self.held));
-        *self.clock.get_or_insert_with(check)
+        self.clock_state().check
+    }
+
+    fn lead(&mut self) -> Micros {
+        self.clock_state().lead
+    }
+
+    fn observe_time(&mut self, time: Timestamp) {
+        self.node.shards[0].lock().machine.observe_time(time, self.held);
+        self.clock = None;
+    }
+
+    fn horizon_and_lead(&self, slot: Slot) -> (Timestamp, Micros) {
+        let index = self.node.shard_of(slot);
+        self.node.inspect(index, |shard| (shard.horizon(slot), shard.lead(self.held)))
     }
 
     fn horizon(&self, slot: Slot) -> Timestamp {

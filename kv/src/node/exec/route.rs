@@ -101,6 +101,12 @@ impl<P: Ports> Node<P> {
                     messages.push((from, message));
                 }
             }
+            // Every shard has a hybrid clock of its own.
+            Payload::HybridTime(_) => {
+                for messages in &mut batch.peer_batches {
+                    messages.push((from, message.clone()));
+                }
+            }
             // A server handles these itself.
             Payload::Script(_) => {}
             Payload::KeyRequest(_) | Payload::Shard(_) | Payload::Topology(_) => {

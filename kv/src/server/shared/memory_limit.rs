@@ -52,12 +52,13 @@ fn total(node: &Node<impl Ports>, bytes: impl Fn(&Shard) -> usize) -> u64 {
     (0..node.shards()).map(|index| node.inspect(index, &bytes)).sum::<usize>() as u64
 }
 
-/// Returns the bytes used by records, their index, and hints.
+/// Returns the bytes used by records, their index, hints, and the contents of registers.
 pub fn dataset_bytes(node: &Node<impl Ports>) -> u64 {
-    total(node, |shard| stored_bytes(shard) + shard.hint_bytes())
+    total(node, |shard| stored_bytes(shard) + shard.hint_bytes()) + node.register_bytes() as u64
 }
 
-/// Like [`dataset_bytes`], but without the hints, which are dropped when records need their memory.
+/// Returns the bytes used by records and their index. Hints are dropped when records need their memory, and registers
+/// are emptied within seconds.
 pub(crate) fn bytes_without_hints(node: &Node<impl Ports>) -> u64 {
     total(node, stored_bytes)
 }
@@ -81,7 +82,7 @@ pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
     // Hints that have arrived meanwhile are freed at the next count. They must not make the node reject a write, so
     // they count only up to the limit.
     let with_hints = dataset_bytes(node);
-    let without_hints = bytes_without_hints(node);
+    let without_hints = bytes_without_hints(node) + node.register_bytes() as u64;
     let ceiling = without_hints.max(max);
     with_hints.min(ceiling)
 }

@@ -202,11 +202,7 @@ impl Shard {
                 _ if item.needs_record => {
                     BatchItem { index: index as u8, key, request: ItemRequest::Fetch }
                 }
-                held => BatchItem {
-                    index: index as u8,
-                    key,
-                    request: ItemRequest::Read(held.as_ref().map(|it| it.version)),
-                },
+                held => BatchItem::comparison(index as u8, key, held.as_ref()),
             };
             batch_item.encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;

@@ -10,16 +10,15 @@ use crate::core::{
     env::{Env, Event},
     message::{
         Body,
-        batch::{BatchHeader, BatchItem, ItemRequest, indices},
+        batch::{BatchHeader, BatchItem, indices},
     },
     node_map::NodeMap,
-    record::Record,
     shard::state::{
         Shard,
         batches::Share,
         requests::{Get, GetPhase},
     },
-    types::{Key, NodeId, OpId},
+    types::{NodeId, OpId},
 };
 
 impl Shard {
@@ -81,7 +80,8 @@ impl Shard {
             for peer in others.take(item.missing.into()) {
                 Share::of(peer, &mut batch.shares).sent |= 1 << index;
                 let mut encoded = requests.remove(peer).unwrap_or_default();
-                comparison(index, &item.key, item.record.as_ref()).encode(&mut encoded);
+                BatchItem::comparison(index as u8, item.key.as_bytes(), item.record.as_ref())
+                    .encode(&mut encoded);
                 requests.insert(peer, encoded);
             }
         }
@@ -101,7 +101,7 @@ impl Shard {
         env.count_event(Event::ZoneLocalRead, 1);
 
         let mut encoded = Vec::new();
-        comparison(0, &get.key, response.record.as_ref()).encode(&mut encoded);
+        BatchItem::comparison(0, get.key.as_bytes(), response.record.as_ref()).encode(&mut encoded);
         for peer in
             answered.select_nearest(get.level, first_choice(op), self.avoided(), self.distance())
         {
@@ -113,10 +113,4 @@ impl Shard {
         let header = BatchHeader { first, shards: self.config.shards };
         self.send(peer, Body::tagged_with(MessageTag::Batch, &header, [items]), env);
     }
-}
-
-/// Returns the read that a replica only acknowledges if it has the same record.
-fn comparison<'a>(index: usize, key: &'a Key, record: Option<&Record>) -> BatchItem<'a> {
-    let request = ItemRequest::Read(record.map(|record| record.version));
-    BatchItem { index: index as u8, key: key.as_bytes(), request }
 }

@@ -23,7 +23,7 @@ use crate::core::{
             memoize_by_progress,
         },
     },
-    time::Timestamp,
+    time::{Micros, Timestamp},
     types::{Key, NodeId, Slot},
 };
 
@@ -108,7 +108,7 @@ impl Shard {
         let to_request = candidates.filter(|(_, sources, _)| !sources.is_empty());
         for (slot, sources, pull) in to_request.take(limit) {
             pull.requested = pull.requested.or(sources);
-            let digest = self.store.digest(slot);
+            let digest = self.pull_digest(slot, env);
             let begun = self.pull_attempt_id(pull);
             for node in self.ring.owners(slot).members(sources) {
                 let lacks = lacks.get_mut(node).expect("every due replica has a request list");
@@ -128,6 +128,14 @@ impl Shard {
             }
             self.send_slots_request(node, SlotsRequest::Pull { lacks }, env);
         }
+    }
+
+    /// Returns the digest for a pull request. After the clocks have been set back, a value that is live here may have
+    /// expired at the source, under the same version. The slot is then requested as if it were empty.
+    #[inline]
+    fn pull_digest(&self, slot: Slot, env: &impl Env) -> u64 {
+        let may_have_expired = self.lead(env) > Micros(0) && self.store.expiring_in(slot) > 0;
+        if may_have_expired { 0 } else { self.store.digest(slot) }
     }
 
     /// Returns an id that distinguishes this attempt to pull a slot from earlier ones, including those before a

@@ -9,8 +9,15 @@
 //! whatever the size of the slot. A complete pass shows that this node had all of the peer's records, or how many it
 //! lacked ([`crate::core::shard::lag`]). A pass that gets no response retries, and is eventually abandoned; a later
 //! pass finds what is left.
+//!
+//! An expired value and its tombstone have the same version, so the digests do not show that a value has expired on one
+//! replica only. That lasts for long only after the clocks have been set back. So while the hybrid clock has a lead, a
+//! pass with a peer that is not known to agree also fetches the records of all values that may have expired early.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::core::{
     env::{Counter, Env},
@@ -48,6 +55,15 @@ impl Shard {
 
     fn versions_per_message(&self) -> usize {
         (4 * self.config.page).min(self.config.bounds.versions_compared)
+    }
+
+    /// Replaces the set of unresponsive members. A peer may take writes while it is out of reach, so only a pass that
+    /// begins after its return shows that this node has them.
+    pub(crate) fn set_silent(&mut self, silent: Arc<BTreeSet<NodeId>>) {
+        for peer in silent.symmetric_difference(&self.silent) {
+            self.anti_entropy.reset_peer(*peer);
+        }
+        self.silent = silent;
     }
 
     /// Handles the anti-entropy timer: abandons unresponsive passes, resumes throttled ones, and begins a pass with the
@@ -112,8 +128,25 @@ impl Shard {
 
         self.anti_entropy.passes_started += 1;
         let number = self.round_id(self.anti_entropy.passes_started);
-        self.anti_entropy.passes.insert(peer, Pass::new(number));
+        let pass = self.new_pass(peer, number, env);
+        self.anti_entropy.passes.insert(peer, pass);
         self.request_root_digest(peer, number, env);
+    }
+
+    /// Creates a pass. If values may have expired early at the peer, it visits their slots whatever the digests are.
+    fn new_pass(&self, peer: NodeId, number: u64, env: &impl Env) -> Pass {
+        let mut pass = Pass::new(number);
+        let is_clean = self.anti_entropy.missing.get(&peer) == Some(&0);
+        if is_clean || self.anti_entropy.lead == Micros(0) {
+            return pass;
+        }
+
+        // No wall clock that expired a value has been ahead of the hybrid time.
+        pass.expired_before = self.clock.time(env);
+        let has_ttls = |slot: &Slot| self.shares(*slot, peer) && self.store.expiring_in(*slot) > 0;
+        let slots = self.store.slots_matching(has_ttls);
+        pass.slots = slots.into_iter().map(|slot| (slot, Cursor::default())).collect();
+        pass
     }
 
     /// Starts the next exchange of a pass, or completes the pass.
@@ -149,11 +182,18 @@ impl Shard {
         for (slot, Cursor { after, .. }) in
             pass.slots.iter().take(self.config.bounds.ranges_compared)
         {
-            let (versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
+            let (mut versions, is_last) = self.store.versions(*slot, after.as_ref(), budget);
             budget -= versions.len();
             // A range without an upper bound extends to the end of the slot, so the peer also returns the keys beyond
             // our last one.
             let upto = versions.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
+
+            // The peer returns the record of each key that is left out, and a tombstone then replaces the value.
+            if pass.expired_before > Timestamp::default() {
+                probe!(crate::knobs::reach("clocks: early expiry was compared"));
+                versions.retain(|(key, _)| !self.expires_before(*slot, key, pass.expired_before));
+            }
+
             pass.requested.insert(*slot);
             ranges.push(Range { slot: *slot, after: after.clone(), upto, versions });
             if budget == 0 {
@@ -166,6 +206,12 @@ impl Shard {
         }
         let pass = pass.number;
         self.send_slots_request(peer, SlotsRequest::Versions { pass, ranges }, env);
+    }
+
+    /// Returns whether a key has a value that has expired by `time`.
+    fn expires_before(&self, slot: Slot, key: &Key, time: Timestamp) -> bool {
+        let expiry = self.store.find(slot, key.as_bytes()).and_then(|record| record.deadline);
+        expiry.is_some_and(|expiry| expiry.has_passed(time))
     }
 
     /// Answers a peer's versions with the records that it lacks, and requests those that we lack.
@@ -225,8 +271,8 @@ impl Shard {
                 }
                 let Some(record) = self.store.get(key) else { continue };
                 budget.take(record.bytes(key));
-                // Expiry is not journaled, so a restart can bring back a value whose tombstone the peer has purged. The
-                // peer gets the tombstone from a later pass.
+                // Releases before 0.2.2 do not journal expiry, so an upgrade can bring back a value whose tombstone the
+                // peer has purged. The peer gets the tombstone from a later pass.
                 if !record.has_expired(now) {
                     records.push((key.clone(), record));
                 }
@@ -363,7 +409,7 @@ impl Shard {
 
     /// Returns whether a version is too old for its write to be in flight.
     fn is_settled(&self, version: Version, env: &impl Env) -> bool {
-        version.timestamp.plus(Micros(2 * self.config.request_timeout.0)) < env.now()
+        version.timestamp.plus(Micros(2 * self.config.request_timeout.0)) < self.clock.time(env)
     }
 
     /// Returns the maximum number of bytes to send after one response.
@@ -412,7 +458,7 @@ impl Shard {
     }
 
     /// Returns the peers whose last complete pass found records missing here, or that have no complete pass since the
-    /// last ring change or pause. Evicted members are excluded.
+    /// last ring change or pause, or since they were last unresponsive. Evicted members are excluded.
     pub(crate) fn peers_to_compare(&self, uptime: Micros) -> BTreeSet<NodeId> {
         if self.config.sync_every.0 == 0 {
             return BTreeSet::new();
@@ -420,7 +466,7 @@ impl Shard {
         let is_pending = |peer: &NodeId| {
             let is_clean = self.anti_entropy.missing.get(peer) == Some(&0);
             self.ring.members()[peer].state != MemberState::Evicted
-                && (!is_clean || self.has_paused(uptime))
+                && (!is_clean || self.silent.contains(peer) || self.has_paused(uptime))
         };
         self.anti_entropy.peers.iter().copied().filter(is_pending).collect()
     }

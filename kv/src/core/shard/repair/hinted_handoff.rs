@@ -273,7 +273,7 @@ impl Shard {
 
     /// Returns whether a hint has expired. Its age is that of its version, so a restart does not extend it.
     fn is_hint_expired(&self, version: Version, env: &impl Env) -> bool {
-        version.timestamp.plus(self.config.hint_for) < env.now()
+        version.timestamp.plus(self.config.hint_for) < self.clock.time(env)
     }
 
     /// Drops hints that hold records, until `bytes` bytes are free or none is left. Returns the number of bytes freed.

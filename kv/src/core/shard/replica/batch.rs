@@ -109,12 +109,15 @@ impl Shard {
                 && item.record().is_some_and(|record| self.store_if_newest(slot, &record, env));
         };
 
-        // A read is acknowledged only if the versions are equal. Otherwise the coordinator needs the record.
-        let ours = self.store.version_in(slot, item.key);
+        // A read is acknowledged only if the versions are equal. Otherwise the coordinator needs the record. So it does
+        // if that is a tombstone, because its own may be a value that has expired here.
+        let ours = self.store.find(slot, item.key);
         if ours.is_none() {
             ack.horizon = ack.horizon.max(self.gc.horizon(slot));
         }
-        !ack.is_write && ours == theirs
+        !ack.is_write
+            && ours.map(|record| record.version) == theirs
+            && ours.is_none_or(|record| record.is_live())
     }
 
     /// Stores and journals a record that is above the GC horizon and newer than the key's. Returns whether it is.

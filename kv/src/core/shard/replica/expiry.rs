@@ -4,10 +4,13 @@
 //! tombstones, in bounded steps, and those are purged like any other (`tombstone_gc.rs`). No messages are needed: the
 //! version does not change, so the digests stay equal even if one replica expires a value first. A replica that
 //! distrusts its clock waits.
+//!
+//! A value that has expired stays expired, even if the clocks are then set back. So its tombstone is journaled, and wins
+//! over the value wherever the two meet: in a merge, in a read, and in anti-entropy.
 
 use crate::core::{
     env::{Counter, Env, ShardTimer},
-    record::Version,
+    record::{RecordRef, Version},
     shard::state::Shard,
     time::Micros,
     types::Key,
@@ -62,6 +65,7 @@ impl Shard {
         if record.version == version && record.has_expired(env.now()) {
             self.store.expire_key(key.as_bytes());
             self.expired += 1;
+            env.persist_record(&RecordRef::tombstone(key.as_bytes(), version));
         }
     }
 
@@ -73,13 +77,18 @@ impl Shard {
 
         while budget > 0 && !is_complete {
             let expired_now;
-            (expired_now, is_complete) = self.store.expire(knob!(BATCH), env.now());
+            (expired_now, is_complete) =
+                self.store.expire_with(knob!(BATCH), env.now(), |it| env.persist_record(it));
             self.expired += expired_now;
             budget = budget.saturating_sub(knob!(BATCH) + expired_now * EXPIRY_COST);
         }
 
         if self.expired > before {
             env.note(Counter::Expired);
+            // If the wall clock turns out to be ahead, the lead makes the other replicas fetch these tombstones.
+            if self.guard.is_on() {
+                self.clock.observe(env.now(), env);
+            }
         }
         is_complete
     }

@@ -121,7 +121,7 @@ impl Shard {
             return false;
         }
 
-        let (slots, read) = self.next_gc_candidates(env.now());
+        let (slots, read) = self.next_gc_candidates(self.clock.time(env));
         if slots.is_empty() {
             self.gc.effort = 0;
             return self.gc.next.is_some();

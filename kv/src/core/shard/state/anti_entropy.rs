@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::{
     ring::Ring,
-    time::Micros,
+    time::{Micros, Timestamp},
     types::{Key, NodeId, Slot},
 };
 
@@ -25,6 +25,8 @@ pub(crate) struct AntiEntropyState {
     pub(crate) missing: BTreeMap<NodeId, u64>,
     /// The monotonic clock at the last tick.
     pub(crate) last_tick: Micros,
+    /// The lead of the hybrid clock under which the results were found.
+    pub(crate) lead: Micros,
 }
 
 /// An anti-entropy pass in progress with one peer.
@@ -48,6 +50,8 @@ pub(crate) struct Pass {
     pub(crate) missing: u64,
     /// Whether a slot was deferred to a later pass, in which case this pass cannot prove that nothing is missing.
     pub(crate) has_deferred: bool,
+    /// Values that expire before this time may have expired at the peer, so their records are fetched. Usually zero.
+    pub(crate) expired_before: Timestamp,
 }
 
 /// The progress of a pass within one slot.
@@ -77,10 +81,16 @@ impl AntiEntropyState {
         self.peers = peers(ring, me);
     }
 
-    /// Discards all passes and their results, which a new ring or a pause of this node invalidates.
+    /// Discards all passes and their results, which a new ring, a pause or a correction of the clocks invalidates.
     pub(crate) fn reset(&mut self) {
         self.passes.clear();
         self.missing.clear();
+    }
+
+    /// Discards the pass with one peer, and its last result.
+    pub(crate) fn reset_peer(&mut self, peer: NodeId) {
+        self.passes.remove(&peer);
+        self.missing.remove(&peer);
     }
 
     /// Returns whether any pass is fetching missing records.
@@ -112,6 +122,7 @@ impl Pass {
             requested: BTreeSet::new(),
             missing: 0,
             has_deferred: false,
+            expired_before: Timestamp::default(),
         }
     }
 

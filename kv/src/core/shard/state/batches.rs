@@ -85,7 +85,11 @@ impl Batch {
         }
 
         // Empty responses agree only if their horizons do, because a read resolves an absent record by its horizon.
-        item.record.as_ref().map(|record| record.version) == version && item.horizon == horizon
+        let first = item.record.as_ref();
+        let has_value = first.is_some_and(|record| record.value.is_some());
+        first.map(|record| record.version) == version
+            && has_value == matches!(fetched, Fetched::Value(..))
+            && item.horizon == horizon
     }
 }
 

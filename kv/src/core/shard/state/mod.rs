@@ -165,12 +165,13 @@ impl Shard {
         high_water_mark: Timestamp,
         incarnation: Incarnation,
     ) -> Self {
+        let guard = ClockGuard::new(config.max_clock_drift);
         Self {
             incarnation,
             nonce: 0,
             store: Store::new(config.seed, ring.size()),
-            clock: HybridClock::recovered(high_water_mark),
-            guard: ClockGuard::new(config.max_clock_drift),
+            clock: HybridClock::with_tolerance(high_water_mark, guard.regression_tolerance()),
+            guard,
             silent: Arc::default(),
             slow: Arc::default(),
             round_trip: 0,

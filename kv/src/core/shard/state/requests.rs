@@ -250,20 +250,28 @@ impl ReadResponse {
         ReplicaResponse { is_old: owners.is_old(self.from), version, horizon: self.horizon }
     }
 
-    /// Returns whether the replica holds this record. A purged tombstone counts as held.
+    /// Returns whether the replica holds this record. A purged tombstone counts as held, and a value does not count as
+    /// the tombstone that it has become elsewhere.
     pub(crate) fn has(&self, newest: Option<&Record>, now: Timestamp) -> bool {
         match (&self.record, newest) {
             (None, None) => true,
             (None, Some(newest)) => newest.is_gone(now) && newest.version.timestamp <= self.horizon,
-            (Some(record), newest) => newest.is_some_and(|newest| newest.version == record.version),
+            (Some(record), newest) => newest.is_some_and(|newest| {
+                newest.version == record.version
+                    && (record.value.is_none() || newest.value.is_some())
+            }),
         }
     }
 }
 
-/// Returns the newest record among the responses.
+/// Returns the newest record among the responses. If it has expired on any replica, that is its tombstone.
 pub(crate) fn newest(answers: &[ReadResponse], owners: &Owners) -> Option<Record> {
     let newest = resolve::newest(answers.iter().map(|answer| answer.summary(owners)))?;
-    answers[newest].record.clone()
+    let newest = answers[newest].record.as_ref()?;
+
+    let mut records = answers.iter().filter_map(|answer| answer.record.as_ref());
+    let tombstone = records.find(|it| it.version == newest.version && it.value.is_none());
+    Some(tombstone.unwrap_or(newest).clone())
 }
 
 /// Replies to a read. An expired value is returned as deleted.

@@ -46,10 +46,11 @@ fn expired_value_becomes_tombstone_with_same_version() {
     assert_eq!((world.held(3), world.shards[&NodeId(3)].version("k")), (None, version));
     assert_eq!(world.shards[&NodeId(3)].digests(), digests);
     assert_eq!(world.shards[&NodeId(3)].expiry(), (0, 1));
-    // One replica has a tombstone and the others an expired value, which needs no repair.
-    world.effects.notes.clear();
-    assert_eq!(world.reads(1), None);
-    assert!(!world.effects.notes.contains(&Counter::ReadRepaired));
+    // The clocks are set back. A read that meets the tombstone leaves it on a majority.
+    world.effects.now = 0;
+    assert_eq!(world.reads(3), None);
+    assert_eq!([1, 2].iter().filter(|node| world.held(**node).is_none()).count(), 1);
+    assert_eq!([world.reads(1), world.reads(2)], [None, None]);
     // No value with a TTL is left, so the timer is not rearmed.
     world.effects.timers.clear();
     world.step(3, Input::Timer(ShardTimer::Expire));
