@@ -66,7 +66,7 @@ impl Run<'_> {
         let slot = &SLOT.to_string();
         expect(async || {
             // The arguments are the first slot, the last slot and the size of a page.
-            let reply = self.command(node, &["RECORDS", "LIST", slot, slot, "1000"]).await;
+            let reply = self.command(node, &["RECORDS", "LIST", slot, slot, "256"]).await;
             let Some(Reply::Array(records)) = reply else {
                 return Err(format!("n{node} does not list its records: {reply:?}"));
             };
