@@ -16,7 +16,10 @@ use harness::low_level::tally::{CoverageAssertion, Tally, Topic};
 use kv::core::env::Request;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::scenario::{Action, World, conditional::Op, edge_cases::MessageKind};
+use crate::{
+    exemptions,
+    scenario::{Action, World, conditional::Op, edge_cases::MessageKind},
+};
 
 /// The event of a run whose latencies were checked, because its cluster was healthy.
 pub(crate) const HEALTHY_LATENCY_EVENT: &str = "no request of a healthy cluster waited for a timer";
@@ -159,6 +162,13 @@ impl Rule {
     }
 }
 
+/// The event of a run in which a write settles one that has timed out, after the clocks were corrected.
+pub(crate) const SETTLED_WITH_LEAD_EVENT: &str = "clocks: a write settled a timeout";
+
+/// What must happen after the clocks were corrected.
+const CORRECTED_CLOCK_EVENTS: [&str; 3] =
+    ["clocks: a shard gained a lead", "clocks: early expiry was compared", SETTLED_WITH_LEAD_EVENT];
+
 /// Returns the event of a run in which a fault outlasts every timeout.
 pub(crate) fn longest_outage_event(world: World) -> &'static str {
     match world {
@@ -167,12 +177,14 @@ pub(crate) fn longest_outage_event(world: World) -> &'static str {
     }
 }
 
-/// Takes the probes that this thread's nodes have reached, and the rules that its monitors have checked.
+/// Takes the probes that this thread's nodes have reached, and the rules and exemptions that its checks have applied.
 pub(crate) fn take_reached() -> Tally {
     let mut tally = Tally::default();
     for probe in kv::knobs::take_reached() {
         tally.add(Topic::Event, probe);
     }
+
+    exemptions::drain_into(&mut tally);
 
     let checked = CHECKED.take();
     for (rule, kind) in Rule::pairs() {
@@ -197,6 +209,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
 
     events.push(HEALTHY_LATENCY_EVENT.into());
+    events.extend(CORRECTED_CLOCK_EVENTS.map(String::from));
 
     let counters = timeout_counters().map(|name| CoverageAssertion::new(Topic::Note, name));
     let events = events.into_iter().map(|name| CoverageAssertion::new(Topic::Event, name));

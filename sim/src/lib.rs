@@ -16,6 +16,7 @@ pub mod checklist;
 pub mod commands;
 mod compat;
 pub mod coverage;
+mod exemptions;
 pub mod generate;
 pub mod invariants;
 pub mod judge;

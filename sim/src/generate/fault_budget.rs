@@ -12,7 +12,10 @@ use harness::low_level::{
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Scheduling, TunedCluster, TunedScenario};
+use crate::scenario::{
+    ChangeAsked, ChangeKind, Cluster, Scheduling, TunedCluster, TunedScenario,
+    clock_error::common_clock_error,
+};
 
 /// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
 pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
@@ -90,11 +93,12 @@ fn excess_clock_errors(scenario: &TunedScenario) -> Option<&'static str> {
     let TunedScenario { cluster, changes, faults, .. } = scenario;
 
     // One initial member's clock may jump, provided that it has a peer to check it against.
+    // So may all of theirs together.
     let wrong_clocks: BTreeSet<u32> = faults.iter().filter_map(clock_jump_node).collect();
     let is_one_of_several = wrong_clocks.len() == 1
         && wrong_clocks.iter().all(|node| *node <= cluster.nodes)
         && min_survivors(cluster, changes) >= 2;
-    if !wrong_clocks.is_empty() && !is_one_of_several {
+    if !wrong_clocks.is_empty() && !is_one_of_several && common_clock_error(scenario).is_none() {
         return Some("too many clocks are wrong");
     }
 

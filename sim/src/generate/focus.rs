@@ -296,6 +296,19 @@ impl Draft {
             self.read_between_repairs(clients, random);
         }
         workload::colocate_keys(&mut self.operations[first..], ALWAYS, random);
+
+        if self.changes.is_empty() && random.random_bool(0.5) {
+            self.join_amid_purges(random);
+        }
+    }
+
+    /// Adds a member that pulls from replicas with different GC horizons, because some have missed a purge.
+    fn join_amid_purges(&mut self, random: &mut Random) {
+        // Purges need every replica's response, so they are rare if more messages are lost.
+        self.link.loss = pick(&[100, 200], random);
+
+        let at_ms = random.random_range(self.load_ms / 3..self.load_ms);
+        self.changes.push(ChangeAsked { at_ms, kind: ChangeKind::Join });
     }
 
     /// Reads and scans the writers' keys between two rounds of anti-entropy, to meet records that a replica still lacks.

@@ -15,6 +15,7 @@ use super::ring_history::Rings;
 use crate::{
     checklist::{OperationKind, Rule},
     coverage::Reached,
+    exemptions::Exemption,
     system::{Done, Store, inspect},
 };
 
@@ -66,6 +67,7 @@ impl HighWaterMarks {
         // A clock that jumped since the request may have been correct when the version was issued.
         let has_jumped = context.hosts.wall_us(op.node, op.invoked_us).is_none();
         if has_jumped {
+            Exemption::ClockJustJumped.take();
             return Ok(());
         }
 
@@ -122,5 +124,10 @@ impl HighWaterMarks {
 /// Returns whether no other node's clock has ever jumped.
 fn is_only_wrong_clock(context: &StepContext<'_, Store>, node: NodeId) -> bool {
     // A clock has a reading for time zero only if it has not jumped since.
-    context.hosts.nodes().all(|other| other == node.0 || context.hosts.wall_us(other, 0).is_some())
+    let mut others = context.hosts.nodes().filter(|other| *other != node.0);
+    let is_only_one = others.all(|other| context.hosts.wall_us(other, 0).is_some());
+    if !is_only_one {
+        Exemption::SeveralWrongClocks.take();
+    }
+    is_only_one
 }

@@ -8,7 +8,7 @@ use harness::{
     low_level::{invariant::StepContext, world::INVARIANT},
 };
 use kv::{
-    core::{env::Entry, time::Micros, types::NodeId},
+    core::{env::Entry, time::Timestamp, types::NodeId},
     node::Ports as _,
 };
 use rustc_hash::FxHashMap;
@@ -31,12 +31,10 @@ struct NodeChecks {
 }
 
 /// The state of these invariants.
+#[derive(Default)]
 pub(super) struct Exchanges {
     nodes: FxHashMap<NodeId, NodeChecks>,
     monitors: Monitors,
-    gc_grace: Micros,
-    /// The longest time for which a write may be in flight, allowing for clock error.
-    write_lifetime: Micros,
 }
 
 /// Returns a function that turns a rule that `node` broke into a violation.
@@ -45,15 +43,6 @@ fn broken(node: NodeId) -> impl Fn(BrokenRule) -> Violation {
 }
 
 impl Exchanges {
-    pub(super) fn new(config: &kv::node::config::NodeConfig) -> Self {
-        Self {
-            nodes: FxHashMap::default(),
-            monitors: Monitors::default(),
-            gc_grace: config.gc_grace,
-            write_lifetime: Micros(2 * config.request_timeout.0 + config.max_clock_drift.0),
-        }
-    }
-
     /// Begins a node's next incarnation.
     pub(super) fn started(
         &mut self,
@@ -81,16 +70,18 @@ impl Exchanges {
         context: &StepContext<'_, Store>,
         rings: &Rings,
         me: NodeId,
+        latest_time: Timestamp,
     ) -> Result<(), Violation> {
         let Some(running) = context.hosts.node(me.0) else { return Ok(()) };
         let NodeChecks { rounds, writes, votes } = self.nodes.entry(me).or_default();
         let ports = running.node.ports();
         let now = ports.now();
-        let Self { gc_grace, write_lifetime, .. } = *self;
+        let at_us = context.at_us;
+        let config = &context.setup.config;
         let to_violation = broken(me);
 
         // The monitors first learn how much of the journal is durable by now.
-        let step = Step { me, now, gc_grace, write_lifetime, rings, rounds };
+        let step = Step { me, now, latest_time, at_us, config, rings, rounds };
         self.monitors.synced(step, ports.durable().0).map_err(&to_violation)?;
         rounds.has_purged = self.monitors.has_purged;
 
@@ -101,7 +92,7 @@ impl Exchanges {
             }
 
             // The monitors see the rounds as they were before this exchange.
-            let step = Step { me, now, gc_grace, write_lifetime, rings, rounds };
+            let step = Step { me, now, latest_time, at_us, config, rings, rounds };
             self.monitors.check(step, &exchange).map_err(&to_violation)?;
             if let Some(detail) = rounds.check(me, rings, exchange) {
                 return Err(to_violation(BrokenRule { rule: "wrong round", detail }));

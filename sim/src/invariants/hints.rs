@@ -15,7 +15,7 @@ use kv::{
         env::Entry,
         record::Hint,
         ring::{Member, MemberState, Ring},
-        time::Micros,
+        time::{Micros, Timestamp},
         types::{Epoch, Key, NodeId},
     },
     node::Ports as _,
@@ -44,12 +44,15 @@ pub struct Hints {
     first_rings: BTreeMap<NodeId, Epoch>,
     /// The age at which a hint expires.
     hint_for: Micros,
+    /// The latest hybrid time that the node of the current step may have.
+    pub(super) latest_time: Timestamp,
 }
 
 impl Hints {
     /// Creates an empty tracker for hints that expire after `hint_for`.
     pub fn new(hint_for: Micros) -> Self {
-        Self { by_node: BTreeMap::new(), first_rings: BTreeMap::new(), hint_for }
+        let latest_time = Timestamp::default();
+        Self { by_node: BTreeMap::new(), first_rings: BTreeMap::new(), hint_for, latest_time }
     }
 
     /// Records an fsync of a node's journal, with the first ring that it made durable, if any.
@@ -113,7 +116,7 @@ impl Hints {
             (node.ports().now(), node.inspect_key(key, |shard| shard.epoch()))
         };
         let (now, epoch) = inspect(hosts, id, time_and_epoch)?;
-        let is_expired = hint.version().timestamp.plus(self.hint_for) < now;
+        let is_expired = hint.version().timestamp.plus(self.hint_for) < now.max(self.latest_time);
         if is_expired {
             return None;
         }

@@ -9,6 +9,7 @@ mod clock_floor;
 mod drops;
 mod exchanges;
 pub mod hints;
+mod lead;
 mod monitors;
 pub mod ownership;
 mod pauses;
@@ -31,10 +32,12 @@ use harness::{
 use kv::core::{
     compat::JournalItem,
     env::Entry,
-    record::{Record, Version},
+    record::Version,
     ring::Ring,
+    time::Micros,
     types::{Key, NodeId},
 };
+use kv::node::Ports as _;
 use rustc_hash::FxHashMap;
 
 use self::{
@@ -42,9 +45,10 @@ use self::{
     drops::{DropCause, check_removal_known, check_safe_to_drop},
     exchanges::Exchanges,
     hints::Hints,
+    lead::Lead,
     quorum_durability::QuorumDurability,
     ring_history::Rings,
-    versions::{check_offset, check_purgeable, check_version},
+    versions::{check_offset, check_purgeable, check_recovered_records, check_version},
 };
 use crate::{
     coverage::Sometimes,
@@ -55,7 +59,7 @@ use crate::{
     },
     scenario::Cluster,
     system::{Answer, Done, Running, Store, inspect, journal_view::newest, records},
-    text::{actions, as_text::AsText as _, versions::format_version},
+    text::{actions, as_text::AsText as _},
 };
 
 impl HasInvariants for Store {
@@ -101,6 +105,7 @@ pub struct StoreWatch {
     quorum_durability: QuorumDurability,
     expiry_times: Deadlines,
     high_water_marks: HighWaterMarks,
+    lead: Lead,
     exchanges: Exchanges,
     /// The journal length that must be durable before a node sends anything, so that its incarnation is persisted. A
     /// node's entry is removed at its first output.
@@ -120,7 +125,8 @@ impl Invariant<Store> for StoreWatch {
             quorum_durability: QuorumDurability::default(),
             expiry_times: Deadlines::default(),
             high_water_marks: HighWaterMarks::default(),
-            exchanges: Exchanges::new(&setup.config),
+            lead: Lead::default(),
+            exchanges: Exchanges::default(),
             incarnation_positions: FxHashMap::default(),
         };
         (invariants, violation)
@@ -134,6 +140,7 @@ impl Invariant<Store> for StoreWatch {
     ) -> Result<(), Violation> {
         let id = NodeId(node);
         status::annotate(context, node);
+        self.lead.started(context);
 
         let entries = context.hosts.entries(node, 0);
         if let Some(entries) = &entries {
@@ -179,7 +186,12 @@ impl Invariant<Store> for StoreWatch {
         let Some(entries) = hosts.entries(node, from) else { return Ok(()) };
         let Some(running) = hosts.node(node) else { return Ok(()) };
 
-        self.exchanges.check(context, &self.rings, id)?;
+        self.lead.stepped(context, node);
+        let latest_time = self.lead.latest_time(context, running.node.ports().now());
+        self.hints.latest_time = latest_time;
+        self.expiry_times.peak_lead = self.lead.peak;
+
+        self.exchanges.check(context, &self.rings, id, latest_time)?;
         if hosts.says_something(node) {
             self.check_outputs(context, id)?;
         }
@@ -246,6 +258,7 @@ impl Invariant<Store> for StoreWatch {
             if was_expired {
                 context.tally.sometimes(Sometimes::Over);
             }
+            self.expiry_times.check_stays_expired(context, op, answer)?;
         }
 
         let is_purged = is_purged(&self.collected, &self.pending_purges);
@@ -261,6 +274,11 @@ impl StoreWatch {
             collected.note(now_us, &purge.key, purge.version);
         }
         collected
+    }
+
+    /// Returns the highest lead that a correction of the clocks has given the versions.
+    pub(crate) fn peak_lead(&self) -> Micros {
+        self.lead.peak
     }
 
     /// Checks the entries that a step has appended. They are durable once the journal is up to `durable_at`.
@@ -382,7 +400,7 @@ impl StoreWatch {
     ) -> Result<(), Violation> {
         let seen = self.seen.entry(id).or_default();
         let before = seen.get_mut(key);
-        check_version(context, id, key, before.as_deref().copied(), holds)?;
+        check_version(context, &self.lead, id, key, before.as_deref().copied(), holds)?;
 
         match (before, holds) {
             (Some(before), Some(version)) => *before = version,
@@ -478,20 +496,4 @@ impl StoreWatch {
         }
         Ok(())
     }
-}
-
-/// Checks that a node that has just started holds exactly the records in its journal.
-fn check_recovered_records(
-    id: NodeId,
-    held: &BTreeMap<Key, Record>,
-    recovered: &BTreeMap<Key, Record>,
-) -> Result<(), Violation> {
-    let differs = |key: &&Key| held.get(*key) != recovered.get(*key);
-    let Some(key) = held.keys().chain(recovered.keys()).find(differs) else { return Ok(()) };
-
-    let held = format_version(held.get(key).map(|record| record.version));
-    let recovered = format_version(recovered.get(key).map(|record| record.version));
-    let message =
-        format!("bad recovery: {id} restarted with {held}, but its journal has {recovered}");
-    Err(Violation::new("P2", message).about(key.as_str()))
 }

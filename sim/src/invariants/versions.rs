@@ -1,5 +1,7 @@
 //! Step invariants of versions and clocks: P2 monotonic-replica, P14 clock-causality, and what may be purged.
 
+use std::collections::BTreeMap;
+
 use harness::{
     Violation,
     low_level::{
@@ -9,11 +11,13 @@ use harness::{
 };
 use kv::core::{
     env::Entry,
-    record::Version,
+    record::{Record, Version},
     types::{Key, NodeId},
 };
 
+use super::lead::Lead;
 use crate::{
+    exemptions::Exemption,
     properties::catalog::Guarantee,
     system::Store,
     text::{
@@ -26,9 +30,10 @@ use crate::{
 const CLOCK_ERRORS_PER_OFFSET: u64 = 4;
 
 /// Checks the version of a key that a node now `holds`. It must be no older than the one last `seen` there (P2),
-/// and no further ahead of true time than the drift bound (P14). `None` stands for no record.
+/// and no further ahead of true time than the drift bound and any lead (P14). `None` stands for no record.
 pub(super) fn check_version(
     context: &StepContext<'_, Store>,
+    lead: &Lead,
     id: NodeId,
     key: &Key,
     seen: Option<Version>,
@@ -45,10 +50,13 @@ pub(super) fn check_version(
     }
 
     let drift = context.setup.config.max_clock_drift;
-    let bound = true_time(context.at_us).plus(drift);
-    let has_drift_bound = drift.0 > 0;
-    if has_drift_bound
-        && let Some(version) = holds
+    if drift.0 == 0 {
+        Exemption::NoDriftBound.take();
+        return Ok(());
+    }
+
+    let bound = true_time(context.at_us).plus(drift).plus(lead.at(context.at_us));
+    if let Some(version) = holds
         && version.timestamp > bound
     {
         let version = format_version(version);
@@ -74,8 +82,11 @@ pub(super) fn check_offset(
     let max_round_trip_us = context.setup.config.max_clock_drift.0 / 4;
     let window_us = 2 * max_round_trip_us;
     let before_us = context.at_us.saturating_sub(window_us);
-    let Some(ours) = context.hosts.wall_us(id.0, before_us) else { return Ok(()) };
-    let Some(theirs) = context.hosts.wall_us(peer.0, before_us) else { return Ok(()) };
+    let [Some(ours), Some(theirs)] = [id, peer].map(|it| context.hosts.wall_us(it.0, before_us))
+    else {
+        Exemption::ClockJustJumped.take();
+        return Ok(());
+    };
     let true_offset_us = theirs.wrapping_sub(ours).cast_signed();
 
     // Any error beyond half a round trip must come from the clocks themselves.
@@ -129,4 +140,20 @@ pub(super) fn check_purgeable(
     } else {
         Ok(())
     }
+}
+
+/// Checks that a node that has just started holds exactly the records in its journal.
+pub(super) fn check_recovered_records(
+    id: NodeId,
+    held: &BTreeMap<Key, Record>,
+    recovered: &BTreeMap<Key, Record>,
+) -> Result<(), Violation> {
+    let differs = |key: &&Key| held.get(*key) != recovered.get(*key);
+    let Some(key) = held.keys().chain(recovered.keys()).find(differs) else { return Ok(()) };
+
+    let held = format_version(held.get(key).map(|record| record.version));
+    let recovered = format_version(recovered.get(key).map(|record| record.version));
+    let message =
+        format!("bad recovery: {id} restarted with {held}, but its journal has {recovered}");
+    Err(Violation::new("P2", message).about(key.as_str()))
 }

@@ -6,7 +6,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use harness::low_level::world::host::Hosts;
-use kv::core::{detector::Health, quorum::Level, ring::Ring, types::NodeId};
+use kv::{
+    core::{
+        detector::Health, quorum::Level, record::Record, ring::Ring, time::Micros, types::NodeId,
+    },
+    node::Ports as _,
+};
 
 use super::{StoreOperator, verdicts::Verdicts};
 use crate::{
@@ -14,9 +19,11 @@ use crate::{
     generate::fits_conditional_command,
     properties::evidence,
     scenario::{Action, TunedScenario, conditional::Op},
-    system::{Done, Store, inspect},
+    system::{Done, Store, inspect, records},
 };
 
+/// Correct clocks expire a value within this time of each other.
+const EXPIRY_MARGIN: Micros = Micros::from_millis(5_000);
 /// The maximum number of keys that the auditor reads.
 const AUDITED_KEYS: usize = 12;
 /// The maximum number of members through which it sends a conditional command.
@@ -57,6 +64,7 @@ impl StoreOperator {
             .or_else(|| self.unreleased_member(hosts))
             .or(suspicion)
             .or_else(|| evidence::difference(hosts, ring, every_node))
+            .or_else(|| split_expiry(hosts, ring))
     }
 
     /// Describes a former member that is still running, although it can reach the cluster.
@@ -155,6 +163,31 @@ impl StoreOperator {
         }
         requests
     }
+}
+
+/// Describes a value that has expired on one replica, although it is far from its expiry time on another. Their digests
+/// are equal.
+fn split_expiry(hosts: &Hosts<Store>, ring: &Ring) -> Option<String> {
+    for &holder in ring.members().keys() {
+        let node = &hosts.node(holder.0)?.node;
+        let has_ttls = (0..node.shards()).any(|at| node.inspect(at, |shard| shard.expiry().0 > 0));
+        if !has_ttls {
+            continue;
+        }
+
+        let soon = node.ports().now().plus(EXPIRY_MARGIN);
+        for (key, record) in records(hosts, holder).iter().filter(|(_, it)| !it.is_gone(soon)) {
+            let tombstone = Some(Record { version: record.version, value: None });
+            let has_expired = |id: &&NodeId| {
+                let held = inspect(hosts, **id, |it| it.inspect_key(key, |it| it.record(key)));
+                held.flatten() == tombstone
+            };
+            if let Some(other) = ring.owners(ring.slot_of(key)).all().iter().find(has_expired) {
+                return Some(format!("{key:?} has expired on {other}, but not on {holder}"));
+            }
+        }
+    }
+    None
 }
 
 /// Describes what a member still has to do on the last ring.

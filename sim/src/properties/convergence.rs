@@ -17,6 +17,7 @@ use kv::core::{
 use super::{Property, catalog::Guarantee, durability::copies, evidence::Evidence};
 use crate::{
     coverage::Sometimes,
+    exemptions::Exemption,
     system::{history::History, journal_view::OnDisk, version, written_at},
     text::{as_text::AsText as _, versions::format_version},
 };
@@ -130,8 +131,14 @@ fn owners_agree(evidence: &Evidence) -> Result<(), Violation> {
 }
 
 /// Returns whether two replicas agree. One may have turned an expired value into a tombstone before the other.
+/// A run does not count as converged while that value is far from its expiry time.
 fn are_equivalent(one: Option<&Record>, other: Option<&Record>) -> bool {
     let end_of_time = Timestamp(u64::MAX);
     let after_expiry = |record: &Record| record.clone().at(end_of_time);
-    one == other || one.map(after_expiry) == other.map(after_expiry)
+    if one == other {
+        return true;
+    }
+
+    Exemption::ExpiryInProgress.take();
+    one.map(after_expiry) == other.map(after_expiry)
 }

@@ -24,6 +24,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{durability::AllCrashed, no_resurrection::Collected};
 use crate::{
+    exemptions::Exemption,
     scenario::{Action, conditional},
     system::{
         Answer, Done, Outcome, Store, history::History, inspect, journal_view::OnDisk, records,
@@ -43,7 +44,7 @@ pub struct Evidence {
     pub history: History,
     /// The versions that those reads actually returned, by history index.
     pub told: BTreeMap<usize, Option<Version>>,
-    /// The nodes' configuration.
+    /// The nodes' configuration. If all clocks have been ahead, its drift bound includes their error.
     pub config: NodeConfig,
     /// Whether the ring changed.
     pub ring_changes: bool,
@@ -91,11 +92,16 @@ impl Evidence {
             credited_history.push(credited);
         }
 
+        let mut config = world.setup().config.clone();
+        if config.max_clock_drift.0 > 0 {
+            config.max_clock_drift.0 += world.watch.peak_lead().0;
+        }
+
         let running = hosts.nodes().filter(|node| hosts.node(*node).is_some()).map(NodeId);
         Self {
             told: returned_versions,
             history: credited_history.into(),
-            config: world.setup().config.clone(),
+            config,
             ring_changes: ring.epoch() > first.epoch(),
             ring: ring.clone(),
             held: running.map(|node| (node, plain_records(hosts, node))).collect(),
@@ -191,6 +197,9 @@ fn add_unstored_writes(
 
     // The set yields the oldest versions first.
     for ImpliedPurge { version, key, at_us } in purges {
+        if !written.contains_key(&(Key::trusted(key), version)) {
+            Exemption::WriteBelowHorizon.take();
+        }
         collected.note(at_us, &Key::trusted(key), version);
     }
 }

@@ -3,6 +3,8 @@
 //! A read's coordinator uses its own clock, and each replica turns an expired value into a tombstone by its own. So a
 //! value must be readable while no clock has passed its expiry time, and must be gone once the coordinator's has.
 //!
+//! A value that a replica has expired stays expired, even if the clocks are then set back.
+//!
 //! The other properties compare versions, so they treat an expired value as the value that was written.
 
 use std::collections::BTreeMap;
@@ -17,6 +19,7 @@ use kv::core::{
 
 use crate::{
     checklist::{OperationKind, Rule},
+    exemptions::Exemption,
     properties::catalog::Guarantee,
     scenario::Action,
     system::{Answer, Done, Store, inspect},
@@ -34,6 +37,10 @@ const ROUNDING: Micros = Micros(1_000);
 #[derive(Clone, Debug, Default)]
 pub struct Deadlines {
     by_record: BTreeMap<(Key, Version), Deadline>,
+    /// The time at which a quorum read first reported each value as expired, ahead of its coordinator's clock.
+    expired_early_at_us: BTreeMap<(Key, Version), u64>,
+    /// The most by which all clocks have been ahead.
+    pub(crate) peak_lead: Micros,
 }
 
 impl Deadlines {
@@ -86,14 +93,17 @@ impl Deadlines {
         let Some(expiry) = self.expiry_of(key, record.version) else { return Ok(false) };
 
         // If the clock jumped, its readings during the operation are unknown.
-        let Some(begun) = wall_time(context, op.node, op.invoked_us) else { return Ok(false) };
+        let Some(begun) = wall_time(context, op.node, op.invoked_us) else {
+            Exemption::ClockJustJumped.take();
+            return Ok(false);
+        };
         Guarantee::Expiry.count_checks(1);
         Rule::Expiry.checked(OperationKind::of(&op.action));
 
         // A value must be gone if it had expired when the read began, and present while no clock can have expired it.
         let is_expired = record.value.is_none();
         let expires_late = !is_expired && expiry.has_passed(begun);
-        let expires_early = is_expired && !may_have_passed(context, op.node, *expiry);
+        let expires_early = is_expired && !self.may_have_passed(context, op.node, *expiry);
         if !expires_late && !expires_early {
             return Ok(is_expired);
         }
@@ -106,6 +116,65 @@ impl Deadlines {
             op.node
         );
         Err(Violation::new(P17, message).about(key))
+    }
+
+    /// Checks that a quorum read does not return a value whose tombstone an earlier one has found.
+    pub(crate) fn check_stays_expired(
+        &mut self,
+        context: &StepContext<'_, Store>,
+        op: &Done,
+        answer: &Answer,
+    ) -> Result<(), Violation> {
+        let Answer::Found(Some(record)) = answer else { return Ok(()) };
+        let key = op.action.key();
+        let Some(&expiry) = self.expiry_of(key, record.version) else { return Ok(()) };
+        if !op.action.level().is_majority() {
+            return Ok(());
+        }
+
+        let written = (Key::trusted(key), record.version);
+        if record.value.is_none() {
+            // If the coordinator's clock has not passed the expiry time, a replica has returned the tombstone.
+            let has_jumped = wall_time(context, op.node, op.invoked_us).is_none();
+            let now = wall_time(context, op.node, context.at_us).filter(|_| !has_jumped);
+            if now.is_some_and(|now| !expiry.has_passed(now)) {
+                self.expired_early_at_us.entry(written).or_insert(context.at_us);
+            }
+            return Ok(());
+        }
+
+        match self.expired_early_at_us.get(&written) {
+            Some(at_us) if *at_us < op.invoked_us => {
+                let message = format!(
+                    "expiry undone: n{} returned {}, which a quorum read had found expired at {} ms",
+                    op.node,
+                    format_version(record.version),
+                    at_us / 1_000
+                );
+                Err(Violation::new(P17, message).about(key))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns whether the coordinator's clock, or any that was trusted, may have passed an expiry time.
+    fn may_have_passed(
+        &self,
+        context: &StepContext<'_, Store>,
+        coordinator: u32,
+        expiry: Deadline,
+    ) -> bool {
+        // Without a drift bound, some replica's clock may have passed any expiry time.
+        let drift = context.setup.config.max_clock_drift;
+        if drift.0 == 0 {
+            return true;
+        }
+
+        let mut latest = true_time(context.at_us).plus(drift).plus(self.peak_lead);
+        if let Some(own) = wall_time(context, coordinator, context.at_us) {
+            latest = latest.max(own);
+        }
+        expiry.has_passed(latest)
     }
 
     fn expiry_of(&self, key: &str, version: Version) -> Option<&Deadline> {
@@ -156,21 +225,6 @@ impl Deadlines {
 /// Returns a node's clock reading at a time, unless the clock has jumped since.
 fn wall_time(context: &StepContext<'_, Store>, node: u32, at_us: u64) -> Option<Timestamp> {
     context.hosts.wall_us(node, at_us).map(Timestamp::from_micros)
-}
-
-/// Returns whether the coordinator's clock, or any clock within the drift bound, may have passed an expiry time.
-fn may_have_passed(context: &StepContext<'_, Store>, coordinator: u32, expiry: Deadline) -> bool {
-    // Without a drift bound, some replica's clock may have passed any expiry time.
-    let drift = context.setup.config.max_clock_drift;
-    if drift.0 == 0 {
-        return true;
-    }
-
-    let mut latest = true_time(context.at_us).plus(drift);
-    if let Some(own) = wall_time(context, coordinator, context.at_us) {
-        latest = latest.max(own);
-    }
-    expiry.has_passed(latest)
 }
 
 /// Returns whether some node holds this version as a value without an expiry time.

@@ -14,6 +14,7 @@ pub mod no_resurrection;
 pub(crate) mod observations;
 pub mod read_validity;
 pub mod scan_completeness;
+pub(crate) mod settled_writes;
 pub(crate) mod slow_minority;
 pub mod unique_versions;
 pub(crate) mod zone_survival;

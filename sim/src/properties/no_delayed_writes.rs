@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Returns the maximum delay between a write's request and the issue of its version.
-fn max_version_delay(level: Level, config: &NodeConfig) -> Micros {
+pub(super) fn max_version_delay(level: Level, config: &NodeConfig) -> Micros {
     let pause = config.pause_after.0;
     let timeout = config.request_timeout.0;
     let late = match level {

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     coverage::Sometimes,
+    exemptions::Exemption,
     scenario::Action,
     system::{Answer, Done, history::History, version, written_at},
     text::{as_text::AsText as _, versions::format_version},
@@ -161,6 +162,9 @@ fn check_scan(
         is_recent && fits_result && !later.contains(&state.version)
     };
     if known.iter().any(explains) {
+        if !known.iter().any(|state| explains(state) && state.has_value == is_listed) {
+            Exemption::ScanOfExpiringValue.take();
+        }
         return Ok(());
     }
 

@@ -14,8 +14,8 @@ use kv::core::message::Message;
 
 use super::guard::guarded;
 use crate::{
-    checklist::HEALTHY_LATENCY_EVENT,
-    properties::{catalog::counted, healthy_latency, slow_minority, zone_survival},
+    checklist::{HEALTHY_LATENCY_EVENT, SETTLED_WITH_LEAD_EVENT},
+    properties::{catalog::counted, healthy_latency, settled_writes, slow_minority, zone_survival},
     scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
     system::{
         Happened, NodeTuning, Store, Verdict,
@@ -86,7 +86,7 @@ pub(super) fn traffic_of(scenario: &TunedScenario) -> Vec<Delivery> {
     std::thread::scope(|scope| scope.spawn(run).join().expect("panics are caught"))
 }
 
-/// Runs a plan whose nodes receive their messages through a filter, and checks its availability.
+/// Runs a plan whose nodes receive their messages through a filter, and checks it.
 fn run_filtered(
     plan: &Plan,
     keep_text: bool,
@@ -108,7 +108,7 @@ fn run_filtered(
 
         let mut verdict = drive(base, run, filter);
         if verdict.violation.is_none() {
-            verdict.violation = check_availability(plan, &mut verdict).err();
+            verdict.violation = check_with_plan(plan, &mut verdict).err();
         }
         verdict
     };
@@ -117,8 +117,11 @@ fn run_filtered(
     guarded(World::Node, plan, simulate_with_knobs)
 }
 
-/// Checks the promises of availability and latency, each of which applies only to some plans.
-fn check_availability(plan: &Plan, verdict: &mut Verdict) -> Result<(), Violation> {
+/// Checks the promises that apply only to some plans.
+fn check_with_plan(plan: &Plan, verdict: &mut Verdict) -> Result<(), Violation> {
+    if settled_writes::check(plan, &verdict.history)? {
+        verdict.tally.add(Topic::Event, SETTLED_WITH_LEAD_EVENT);
+    }
     slow_minority::check(plan, &verdict.history)?;
     zone_survival::check(plan, verdict)?;
     if healthy_latency::check(plan, &verdict.history)? {

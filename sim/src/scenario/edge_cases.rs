@@ -86,6 +86,7 @@ pub(crate) enum MessageKind {
     // Clocks, liveness and latency of peers.
     Probe,
     ProbeReply,
+    HybridTime,
     Gossip,
     Latency,
 
@@ -124,6 +125,7 @@ impl MessageKind {
             Payload::Batch(_) => Self::Batch,
             Payload::BatchAck(_) => Self::BatchAck,
             Payload::Swim(_) => Self::Gossip,
+            Payload::HybridTime(_) => Self::HybridTime,
             Payload::Latency(_) => Self::Latency,
             Payload::RegisterBundle(_) => Self::RegisterBundle,
             Payload::Shard(body) => Self::of_shard(body),

@@ -3,6 +3,7 @@
 //! [`Tuning`] holds the settings beyond a node's configuration, and a [`Drill`] is a final fault on full servers.
 
 pub(crate) mod capacity;
+pub(crate) mod clock_error;
 mod cluster;
 #[doc(hidden)]
 pub mod conditional;

@@ -58,7 +58,7 @@ fn weight(kind: MessageKind) -> usize {
     use MessageKind::*;
     match kind {
         TooLate => 2_000,
-        Wanted | RegisterBundle | RegisterPull | RegisterPulled | Collect => 40,
+        Wanted | HybridTime | RegisterBundle | RegisterPull | RegisterPulled | Collect => 40,
         Offer | RegisterRefused | Tombstones | Held | List | Listed => 20,
         Submit | Answer => 16,
         RegisterPrepare | RegisterPromise | RegisterAccept | RegisterAccepted => 16,

@@ -3,6 +3,7 @@
 //! There are two simulations, or *worlds*: bare nodes, and full servers. To *fit* a scenario is to adapt it
 //! to one.
 
+mod corrected_clocks;
 mod healthy;
 mod keys;
 mod lifecycle;
@@ -19,6 +20,8 @@ use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};
 const HEALTHY_SHARE: f64 = 0.04;
 /// The share of the others whose members have weights but no zones.
 const WEIGHTS_SHARE: f64 = 0.06;
+/// The share of the seeds of bare nodes that end with a correction of all clocks, if their ring does not change.
+const CORRECTED_CLOCKS_SHARE: f64 = 0.15;
 /// The share of the graceful stops that stop all nodes at once, and not just one.
 const STOP_ALL_SHARE: f64 = 0.3;
 
@@ -47,6 +50,14 @@ pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
         0..4 => keys::make_unusual(&mut scenario, random),
         4 => keys::share_one_slot(&mut scenario),
         _ => {}
+    }
+
+    let clocks = &mut Random::new(scenario.seed, "corrected clocks");
+    if world == World::Node
+        && clocks.random_bool(CORRECTED_CLOCKS_SHARE)
+        && let Some(corrected) = corrected_clocks::add(&scenario, clocks).filter(is_fair)
+    {
+        return corrected;
     }
 
     add_long_outage(scenario, world, random)

@@ -256,7 +256,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
     for name in names {
         assertions.push(CoverageAssertion::new(Topic::Event, format!("runbook: {name}")));
     }
-    for probe in ["clocks: a floor was ahead", "clocks: a step was paced by the monotonic clock"] {
+    for probe in ["clocks: a floor was ahead", "clocks: a shard gained a lead"] {
         assertions.push(CoverageAssertion::new(Topic::Event, String::from(probe)));
     }
     assertions

@@ -5,11 +5,14 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use kv::core::{
-    record::Version,
-    ring::{NodeSet, Ring},
-    time::{Micros, Timestamp},
-    types::{Epoch, Key, NodeId, Slot},
+use kv::{
+    core::{
+        record::Version,
+        ring::{NodeSet, Ring},
+        time::Timestamp,
+        types::{Epoch, Key, NodeId, Slot},
+    },
+    node::config::NodeConfig,
 };
 use rustc_hash::FxHashMap;
 
@@ -44,10 +47,11 @@ pub(in crate::invariants) struct Step<'a> {
     pub me: NodeId,
     /// Its wall clock.
     pub now: Timestamp,
-    /// How long a tombstone is kept before it may be purged.
-    pub gc_grace: Micros,
-    /// Twice the request timeout, plus the clock drift.
-    pub write_lifetime: Micros,
+    /// The latest hybrid time that it may have. That is its wall clock, unless some clock has been set back.
+    pub latest_time: Timestamp,
+    /// The simulated time.
+    pub at_us: u64,
+    pub config: &'a NodeConfig,
     /// The rings that are durable on any node.
     pub rings: &'a Rings,
     /// The requests that this node has sent to its peers, and their responses.
@@ -78,11 +82,6 @@ impl<'a> Context<'a> {
 
     pub(super) fn slot_of(&self, key: &Key) -> Slot {
         self.rings.last().slot_of(key.as_bytes())
-    }
-
-    /// Returns the time that lies this many microseconds back.
-    pub(super) fn ago(&self, micros: u64) -> Timestamp {
-        Timestamp::from_micros(self.now.micros().saturating_sub(micros))
     }
 
     /// Iterates over the rings from an epoch on.

@@ -84,8 +84,8 @@ fn check_purge_due(cx: Context<'_>, epoch: Epoch, body: &Body, slots: &Tombstone
     require!(!is_joint, "premature purge", "sent {body} on a joint ring");
 
     for (key, version) in slots.iter().flat_map(|(_, tombstones)| tombstones) {
-        let grace_ends_us = version.timestamp.micros() + cx.gc_grace.0;
-        let is_due = grace_ends_us <= cx.own.highest_time.micros();
+        let grace_ends_us = version.timestamp.micros() + cx.config.gc_grace.0;
+        let is_due = grace_ends_us <= cx.own.highest_hybrid_time.micros();
         require!(is_due, "premature purge", "wants to purge {key:?} within its grace period");
     }
     Ok(())

@@ -63,6 +63,7 @@ impl Monitors {
     pub(super) fn synced(&mut self, step: Step<'_>, durable: u64) -> Checked {
         let shadow = self.shadows.entry(step.me).or_default();
         shadow.highest_time = shadow.highest_time.max(step.now);
+        shadow.highest_hybrid_time = shadow.highest_hybrid_time.max(step.latest_time);
 
         if shadow.durable == durable {
             return Ok(());
@@ -111,7 +112,7 @@ impl Monitors {
                 if let Some(horizon) = horizon {
                     horizon.appended(context(), entry)?;
                 }
-                self.transfers.appended(context(), entry);
+                self.transfers.appended(context(), entry)?;
                 self.registers.appended(context(), entry)?;
 
                 // Last, because the monitors compare the entry with the state before it.

@@ -39,6 +39,8 @@ pub(in crate::invariants) struct Shadow {
     pub(super) hints: BTreeSet<(NodeId, Key)>,
     /// The highest reading of the wall clock since the node started. The clock itself may jump back.
     pub(super) highest_time: Timestamp,
+    /// The same for the latest hybrid time that the node may have had.
+    pub(super) highest_hybrid_time: Timestamp,
 }
 
 impl Shadow {

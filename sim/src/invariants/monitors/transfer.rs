@@ -14,7 +14,8 @@ use kv::core::{
         Body, Message, Paxos, PulledPage, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody,
     },
     ring::Ring,
-    types::{Epoch, NodeId, Slot},
+    time::Timestamp,
+    types::{Epoch, Key, NodeId, Slot},
 };
 
 use super::{
@@ -35,6 +36,8 @@ struct Transfer {
     /// Whether each attempt to pull, by slot and attempt number, is outdated. It is once the node has dropped
     /// leftovers of the slot after the attempt's first page.
     attempts: BTreeMap<(Slot, u32), bool>,
+    /// The length of its journal when a page first reported each GC horizon of a slot.
+    horizons: BTreeMap<(Slot, Timestamp), u64>,
     /// The pages of registers that it has received, each with its source.
     register_pages: Vec<(NodeId, Page)>,
     has_reported: bool,
@@ -56,22 +59,26 @@ impl Transfers {
         let own = self.all.iter_mut().filter(|((_, other), _)| *other == node);
         for (_, transfer) in own {
             transfer.first_pull = None;
+            transfer.horizons.clear();
         }
     }
 
-    /// Discounts the pages of a slot whose leftovers are dropped, because they describe what the node held before.
-    pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) {
-        if let JournalItem::Purged(slot, _, keys) = entry.item()
-            && !keys.is_empty()
-            && let Some(epoch) = cx.own.epoch.latest(&())
-            && let Some(transfer) = self.all.get_mut(&(*epoch, cx.me))
-        {
-            transfer.pulled.retain(|(other, _)| *other != slot);
-            let attempts = transfer.attempts.range_mut((slot, 0)..=(slot, u32::MAX));
-            for (_, is_outdated) in attempts {
-                *is_outdated = true;
-            }
+    /// Follows a node that drops the leftovers of a slot.
+    pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) -> Checked {
+        let JournalItem::Purged(slot, horizon, keys) = entry.item() else { return Ok(()) };
+        let Some(epoch) = *cx.own.epoch.latest(&()) else { return Ok(()) };
+        let Some(transfer) = self.all.get_mut(&(epoch, cx.me)) else { return Ok(()) };
+
+        if !keys.is_empty() {
+            transfer.discount_pages(slot);
         }
+
+        // An old replica holds no value that a purged tombstone has deleted.
+        let is_incoming = cx.rings.at(epoch).is_some_and(|ring| !ring.owners(slot).is_old(cx.me));
+        if is_incoming && horizon > *cx.own.horizons.latest(&slot) {
+            transfer.check_cleared(cx, slot, horizon, keys)?;
+        }
+        Ok(())
     }
 
     /// Records a pull at its source, or a page at the node that pulls.
@@ -94,7 +101,7 @@ impl Transfers {
                 transfer.pull_arrived(cx)
             }
             ShardBody::SlotsAnswer { answer: SlotsAnswer::Pulled { parts, .. }, .. } => {
-                transfer.pages_arrived(from, parts)
+                transfer.pages_arrived(cx, from, parts)
             }
             _ => {}
         }
@@ -160,14 +167,51 @@ impl Transfer {
     }
 
     /// Counts a source for each slot whose last page it has sent, unless the attempt is outdated.
-    fn pages_arrived(&mut self, from: NodeId, pages: &[PulledPage]) {
+    fn pages_arrived(&mut self, cx: Context<'_>, from: NodeId, pages: &[PulledPage]) {
         for page in pages.iter().filter(|page| page.slot.0 < MAX_SLOTS) {
+            if page.horizon > Timestamp::default() {
+                self.horizons.entry((page.slot, page.horizon)).or_insert(cx.own.appended);
+            }
+
             let attempt_number = page.begun;
             let is_outdated = *self.attempts.entry((page.slot, attempt_number)).or_insert(false);
             if page.is_last && !is_outdated {
                 self.pulled.insert((page.slot, from));
             }
         }
+    }
+
+    /// Discounts the pages of a slot whose leftovers are dropped, because they describe what the node held before.
+    fn discount_pages(&mut self, slot: Slot) {
+        self.pulled.retain(|(other, _)| *other != slot);
+        for (_, is_outdated) in self.attempts.range_mut((slot, 0)..=(slot, u32::MAX)) {
+            *is_outdated = true;
+        }
+    }
+
+    /// Checks that a node which adopts a GC horizon has dropped every record up to it that it held when it learned of that
+    /// horizon. Such a record is rarely a deleted value, but nothing shows that it is not one.
+    fn check_cleared(
+        &self,
+        cx: Context<'_>,
+        slot: Slot,
+        horizon: Timestamp,
+        dropped: &[Key],
+    ) -> Checked {
+        let Some(learned_at) = self.horizons.get(&(slot, horizon)) else { return Ok(()) };
+        let versions = &cx.own.versions;
+
+        for key in versions.keys().filter(|key| cx.slot_of(key) == slot && !dropped.contains(key)) {
+            let held = *versions.latest(key);
+            let is_covered = held.is_some_and(|version| version.timestamp <= horizon);
+            let mut since = versions.durable_since(key, *learned_at, cx.own.appended);
+            require!(
+                !is_covered || since.any(|earlier| *earlier != held),
+                "leftover kept",
+                "adopted the GC horizon {horizon}, but kept its record of {key:?}"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the journal position that each page must reflect. A page without a pull breaks a rule.

@@ -5,6 +5,7 @@ use harness::Violation;
 use kv::core::quorum::Level;
 
 use crate::{
+    exemptions::Exemption,
     properties::{
         Property,
         catalog::Guarantee,
@@ -16,6 +17,7 @@ use crate::{
 /// Checks reads at ONE and SESSION against writes at ALL, and the reverse.
 pub fn check(history: &History, ring_changes: bool) -> Result<(), Violation> {
     if ring_changes {
+        Exemption::OverlapAcrossChange.take();
         return Ok(());
     }
 

@@ -211,8 +211,10 @@ const FETCH_PROTOCOL: u8 = 20;
 const ACKNOWLEDGING_PROTOCOL: u8 = 21;
 /// The first protocol with bundles of register messages.
 const BUNDLE_PROTOCOL: u8 = 22;
+/// The first protocol with the hybrid time.
+const HYBRID_TIME_PROTOCOL: u8 = 23;
 /// The protocol of the current release, which reads every message.
-const NEWEST_PROTOCOL: u8 = 22;
+const NEWEST_PROTOCOL: u8 = 23;
 
 /// The first byte of a handshake's purpose, for a link.
 const LINK: u8 = 0;
@@ -341,6 +343,7 @@ fn min_protocol(body: &Body) -> u8 {
         Payload::Batch(_) if decodes_as_old_batch(body) => CONDITIONAL_PROTOCOL,
         Payload::Batch(_) => FETCH_PROTOCOL,
         Payload::RegisterBundle(_) => BUNDLE_PROTOCOL,
+        Payload::HybridTime(_) => HYBRID_TIME_PROTOCOL,
         _ => ACKNOWLEDGING_PROTOCOL,
     }
 }

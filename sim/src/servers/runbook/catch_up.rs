@@ -16,7 +16,7 @@ use madsim::time::sleep;
 use super::{
     layout::{Layout, Members, names},
     reports::{false_report, field},
-    session::{Outage, Session},
+    session::{Outage, Session, Unready},
 };
 use crate::{
     generate::capacity::BALLAST_RECORD_BYTES, properties::catalog::Guarantee,
@@ -26,15 +26,6 @@ use crate::{
 const INFO: [&str; 4] = ["INFO", "server", "node", "peers"];
 /// The interval between polls while a node has yet to revise a verdict, which takes only a few round trips.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The report of a node that was not ready.
-#[derive(Clone, Debug)]
-pub(super) struct Unready {
-    /// Whether it served. It had then never been ready, because lag does not count after the first time.
-    serves: bool,
-    /// The connected, healthy peers that it had to compare, and took for down.
-    misjudged: Members,
-}
 
 /// Returns a field of a peer's line in INFO, or an empty string.
 fn peer_field<'a>(info: &'a str, peer: NodeId, name: &str) -> &'a str {

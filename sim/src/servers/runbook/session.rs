@@ -11,7 +11,6 @@ use madsim::time::Instant;
 use serde_json::Value;
 
 use super::{
-    catch_up::Unready,
     layout::{Layout, Members},
     load::Load,
 };
@@ -54,6 +53,15 @@ pub(super) struct Host {
     pub must_compare_again: bool,
     /// Its last report during this step, if that was not ready.
     pub last_unready: Option<Unready>,
+}
+
+/// The report of a node that was not ready.
+#[derive(Clone, Debug)]
+pub(super) struct Unready {
+    /// Whether it served. It had then never been ready, because lag does not count after the first time.
+    pub serves: bool,
+    /// The connected, healthy peers that it had to compare, and took for down.
+    pub misjudged: Members,
 }
 
 /// A command that a node has accepted, or may have.

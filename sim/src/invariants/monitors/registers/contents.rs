@@ -29,9 +29,20 @@ const MAX_NEW_AGE: u64 = 2;
 /// A backdated result is at least this old. The margin to [`MAX_NEW_AGE`] allows for another node's clock.
 const MIN_BACKDATED_AGE: u64 = 1;
 
-/// Returns the time that lies this many quarters of the grace period back, or zero if there is no such period.
-fn grace_ago(cx: Context<'_>, quarters: u64) -> Timestamp {
-    if cx.gc_grace.0 == 0 { Timestamp(0) } else { cx.ago(cx.gc_grace.0 / 4 * quarters) }
+/// Returns the time that lies this many microseconds before another.
+fn earlier(time: Timestamp, micros: u64) -> Timestamp {
+    Timestamp::from_micros(time.micros().saturating_sub(micros))
+}
+
+/// Returns the time that lies this many quarters of the grace period before another, or zero if there is no such period.
+fn grace_before(cx: Context<'_>, time: Timestamp, quarters: u64) -> Timestamp {
+    let grace_us = cx.config.gc_grace.0;
+    if grace_us == 0 { Timestamp(0) } else { earlier(time, grace_us / 4 * quarters) }
+}
+
+/// Returns the age from which a batch is refused, in microseconds. It is at least the lifetime of a write.
+pub(super) fn batch_lifetime_us(cx: Context<'_>) -> u64 {
+    BATCH_LIFETIME_US.max(2 * cx.config.request_timeout.0 + cx.config.max_clock_drift.0)
 }
 
 /// Checks that `next`, which is proposed in this step at an epoch, extends `base`.
@@ -55,9 +66,8 @@ fn new_batches<'a>(base: &Contents, next: &'a Contents) -> impl Iterator<Item = 
 /// Checks that no batch can run twice.
 fn check_batches(cx: Context<'_>, base: &Contents, next: &Contents) -> Checked {
     // The floor never falls, and rises to refuse every batch that has outlived its lifetime.
-    let lifetime_us = BATCH_LIFETIME_US.max(cx.write_lifetime.0);
     require!(
-        next.floor >= base.floor.max(cx.ago(lifetime_us)),
+        next.floor >= base.floor.max(earlier(cx.now, batch_lifetime_us(cx))),
         "batch may run again",
         "lowered a register's floor, or did not raise it"
     );
@@ -92,7 +102,7 @@ fn check_results_kept(cx: Context<'_>, epoch: Epoch, base: &Contents, next: &Con
         let is_kept = match next.pending.get(key) {
             Some(after) => after == before || after.version > before.version,
             None => {
-                before.version.timestamp < grace_ago(cx, MAX_PENDING_AGE)
+                before.version.timestamp < grace_before(cx, cx.latest_time, MAX_PENDING_AGE)
                     || cx.is_replicated(epoch, key, before.version)
             }
         };
@@ -109,7 +119,7 @@ fn check_results_kept(cx: Context<'_>, epoch: Epoch, base: &Contents, next: &Con
 fn check_pending_results(cx: Context<'_>, base: &Contents, next: &Contents) -> Checked {
     for (key, record) in &next.pending {
         require!(
-            record.version.timestamp >= grace_ago(cx, MAX_PENDING_AGE),
+            record.version.timestamp >= grace_before(cx, cx.now, MAX_PENDING_AGE),
             "outdated result",
             "kept {key:?} = {record} for so long that it could undo a purged delete"
         );
@@ -132,7 +142,7 @@ fn check_pending_results(cx: Context<'_>, base: &Contents, next: &Contents) -> C
 fn check_version(cx: Context<'_>, key: &Key, version: Version) -> Checked {
     let horizon = *cx.own.horizons.latest(&cx.slot_of(key));
     require!(
-        version.timestamp >= grace_ago(cx, MAX_NEW_AGE) && version.timestamp > horizon,
+        version.timestamp >= grace_before(cx, cx.now, MAX_NEW_AGE) && version.timestamp > horizon,
         "outdated result",
         "dated the result {version} of {key:?} too far back"
     );
@@ -141,7 +151,7 @@ fn check_version(cx: Context<'_>, key: &Key, version: Version) -> Checked {
     // grace period and the horizon allow.
     let has_no_coordinator = version.node.0.is_multiple_of(STEP);
     let above_horizon = Timestamp(horizon.0 + 1);
-    let latest_backdate = grace_ago(cx, MIN_BACKDATED_AGE).max(above_horizon);
+    let latest_backdate = grace_before(cx, cx.latest_time, MIN_BACKDATED_AGE).max(above_horizon);
     let is_backdated = has_no_coordinator && version.timestamp <= latest_backdate;
     let has_legal_origin = is_backdated || cx.any_version(key, |read| follows(version, read));
 

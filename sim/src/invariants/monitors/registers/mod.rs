@@ -7,6 +7,7 @@
 mod acceptor;
 mod contents;
 mod proposer;
+mod retention;
 
 use harness::low_level::monitor::{Agreement, Monotonic};
 use kv::core::{

@@ -18,7 +18,7 @@ use kv::core::{
     types::{Key, NodeId, Slot},
 };
 
-use super::contents::check_extends;
+use super::{contents::check_extends, retention::Retention};
 use crate::invariants::{
     monitors::{
         context::{BrokenRule, Checked, Context, adoptable, is_quorum, require},
@@ -85,12 +85,14 @@ pub(super) struct Proposers {
     processes: BTreeMap<Process, bool>,
     /// The batches that each proposer has received since its start.
     batches: BTreeMap<(NodeId, BatchId), ReceivedBatch>,
+    retention: Retention,
 }
 
 impl Proposers {
     /// Ends a node's earlier processes, and drops the batches that they had received.
     pub(super) fn restarted(&mut self, node: NodeId) {
         self.batches.retain(|(proposer, _), _| *proposer != node);
+        self.retention.restarted(node);
         for ((other, _), is_running) in &mut self.processes {
             if *other == node {
                 *is_running = false;
@@ -189,6 +191,7 @@ impl Proposers {
         if self.proposals.get(&(slot, round)).is_none() {
             self.check_process(cx, round.ballot.proposer)?;
             self.check_proposal(cx, slot, round, &contents)?;
+            self.retention.proposed(cx, slot, &contents)?;
             self.open.insert((cx.me, slot), OpenRound { round, voters: Vec::new() });
         }
 
