@@ -140,7 +140,7 @@ fn contention() -> ConditionalModel {
         ..base(
             "cas-contention",
             "two proposers increment; a response is lost, and one retries",
-            118_800,
+            134_511,
         )
     }
 }
@@ -158,7 +158,7 @@ fn batches() -> ConditionalModel {
 
 fn failover() -> ConditionalModel {
     let model =
-        base("cas-failover", "a batch reaches two proposers, and the next one follows it", 25_732);
+        base("cas-failover", "a batch reaches two proposers, and the next one follows it", 29_854);
     let [_, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
 
     ConditionalModel {
@@ -214,7 +214,7 @@ fn lock() -> ConditionalModel {
         ..base(
             "cas-lock",
             "a client acquires and releases a lock while another tries to acquire it",
-            18_781,
+            18_847,
         )
     }
 }
@@ -259,7 +259,7 @@ fn step_overflow() -> ConditionalModel {
         ..base(
             "cas-overflow",
             "an increment of a version at its last step, beside a plain write",
-            3_550,
+            3_948,
         )
     }
 }
@@ -293,7 +293,7 @@ fn emptied() -> ConditionalModel {
     let model = base(
         "cas-emptied",
         "a register is emptied while a copy of its batch is in the network",
-        37_448,
+        41_628,
     );
     let [first, _, last] = replicas(&model.rings[0])[..] else { unreachable!("three replicas") };
 

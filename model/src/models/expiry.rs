@@ -63,7 +63,7 @@ pub fn over() -> ClusterModel {
     let setup = Setup {
         name: "expiry",
         about: "a value is over, becomes a tombstone and is collected, while older messages are on their way",
-        states: 53_904,
+        states: 54_944,
         ..setup(EXPIRED_US)
     };
 
@@ -90,7 +90,7 @@ pub fn late() -> ClusterModel {
     let setup = Setup {
         name: "expiry-late",
         about: "by the clocks of two owners a value is over, and by that of the third it is not",
-        states: 285_694,
+        states: 414_682,
         // Anti-entropy multiplies the states, so the key has no older value here.
         plans: vec![
             vec![put_until(other, "b", EXPIRES_AT_MS, Level::Quorum)],
@@ -129,7 +129,7 @@ pub(crate) fn repair() -> ClusterModel {
     with_early_anti_entropy(Setup {
         name: "expiry-repair",
         about: "anti-entropy runs while a value expires and its tombstone is purged",
-        states: 51_538,
+        states: 60_000,
         clocks: (1..=2).map(|node| if node == first { AHEAD_US } else { EXPIRED_US }).collect(),
         plans: vec![
             vec![put(other, "a", level), put_until(other, "b", EXPIRES_AT_MS, level)],
