@@ -37,5 +37,7 @@ fn demo_shrinks_a_failure_that_replays_until_the_bug_is_fixed() {
 
     fs::remove_file(directory.join("orrery-demo/shell/save.sh")).unwrap();
     let error = run(Command::new(env!("CARGO_BIN_EXE_orrery-sim")).arg("demo"), directory, 2);
-    assert!(error.contains("remove orrery-demo/shell to start again"), "{error}");
+    for text in ["orrery-demo/shell/save.sh is missing", "name another --directory"] {
+        assert!(error.contains(text), "{text} is not in {error}");
+    }
 }

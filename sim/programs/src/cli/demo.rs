@@ -22,10 +22,10 @@ pub(super) fn run(parent: &Path, example: Example) -> Result<ExitCode, String> {
     if paths.iter().all(|path| !path.exists()) {
         init::write(&directory, example)?;
     } else if let Some(missing) = paths.iter().find(|path| !path.exists()) {
-        let missing = shell_word(missing);
+        // The files that are there may be the user's own.
         return Err(format!(
-            "{missing} is missing; remove {} to start again",
-            shell_word(&directory)
+            "{} is missing, but another file of the example exists, so nothing was written; name another --directory",
+            shell_word(missing)
         ));
     } else {
         let test = shell_word(test);
