@@ -45,13 +45,13 @@ use self::{
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also the lints, every test program, the entire mix, the small models and loom, third-party
-    /// servers and tools, and the documented commands.
+    /// Run what CI runs: also the lints, every test program, the entire mix, the small models, third-party servers and
+    /// tools, and the documented commands of the store.
     #[arg(long)]
     all: bool,
-    /// Run --all, and also the large searches, planted bugs, benchmarks, client libraries, async services, the Debian
-    /// package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from the git
-    /// history and installs tools, all under target/.
+    /// Run --all, and also the large searches, all of loom, planted bugs, benchmarks, client libraries, async services, the
+    /// Debian package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from
+    /// the git history and installs tools, all under target/.
     #[arg(long)]
     long: bool,
     /// Run only this step, of any tier, or this group of steps.
