@@ -165,7 +165,7 @@ impl Rule {
 /// The event of a run in which a write settles one that has timed out, after the clocks were corrected.
 pub(crate) const SETTLED_WITH_LEAD_EVENT: &str = "clocks: a write settled a timeout";
 
-/// What must happen after the clocks were corrected.
+/// The coverage assertions for runs with corrected clocks.
 const CORRECTED_CLOCK_EVENTS: [&str; 3] =
     ["clocks: a shard gained a lead", "clocks: early expiry was compared", SETTLED_WITH_LEAD_EVENT];
 

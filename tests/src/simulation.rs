@@ -96,9 +96,8 @@ impl Simulation {
         }
         let programs =
             programs.iter().map(|program| installed(program)).collect::<Option<Vec<_>>>()?;
-        let path = Vec::from_iter(
-            programs.iter().filter_map(|program| Some(program.parent()?.to_owned())),
-        );
+        let path: Vec<_> =
+            programs.iter().filter_map(|program| Some(program.parent()?.to_owned())).collect();
 
         let own = root().join(EXAMPLES).join(name);
         let sources = if own.is_dir() {

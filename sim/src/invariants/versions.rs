@@ -82,8 +82,8 @@ pub(super) fn check_offset(
     let max_round_trip_us = context.setup.config.max_clock_drift.0 / 4;
     let window_us = 2 * max_round_trip_us;
     let before_us = context.at_us.saturating_sub(window_us);
-    let [Some(ours), Some(theirs)] = [id, peer].map(|it| context.hosts.wall_us(it.0, before_us))
-    else {
+    let wall_us = |node: NodeId| context.hosts.wall_us(node.0, before_us);
+    let (Some(ours), Some(theirs)) = (wall_us(id), wall_us(peer)) else {
         Exemption::ClockJustJumped.take();
         return Ok(());
     };

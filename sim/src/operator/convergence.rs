@@ -179,7 +179,8 @@ fn split_expiry(hosts: &Hosts<Store>, ring: &Ring) -> Option<String> {
         for (key, record) in records(hosts, holder).iter().filter(|(_, it)| !it.is_gone(soon)) {
             let tombstone = Some(Record { version: record.version, value: None });
             let has_expired = |id: &&NodeId| {
-                let held = inspect(hosts, **id, |it| it.inspect_key(key, |it| it.record(key)));
+                let held =
+                    inspect(hosts, **id, |node| node.inspect_key(key, |shard| shard.record(key)));
                 held.flatten() == tombstone
             };
             if let Some(other) = ring.owners(ring.slot_of(key)).all().iter().find(has_expired) {

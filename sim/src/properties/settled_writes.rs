@@ -65,7 +65,7 @@ fn check_settled(
     let Action::Put(key, value, level) = &history[earlier].action else { return Ok(false) };
 
     // Each coordinator's clock may be off by the drift bound. Hybrid time runs an eighth slower than real time, and
-    // stands still while the wall clock covers the last part of a lead.
+    // does not advance while the wall clock makes up the last part of a lead.
     let config = &plan.cluster.config;
     let error_us = 2 * config.max_clock_drift.0 + 2 * HybridClock::FLOOR_STEP.0 + scope.lag_us;
     let stall_us = if scope.from_us > 0 { config.max_clock_drift.0 * 5 / 4 } else { 0 };

@@ -18,7 +18,7 @@ pub(crate) fn exchange_ms(probe_every_us: u64) -> u64 {
 pub(crate) fn common_clock_error(scenario: &TunedScenario) -> Option<&Fault> {
     let TunedScenario { cluster, faults, .. } = scenario;
     let jumps: Vec<&Fault> =
-        faults.iter().filter(|it| matches!(it.kind, FaultKind::ClockJump(..))).collect();
+        faults.iter().filter(|fault| matches!(fault.kind, FaultKind::ClockJump(..))).collect();
     let first = *jumps.first()?;
     let FaultKind::ClockJump(_, by_us) = first.kind else { return None };
 

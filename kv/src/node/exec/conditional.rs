@@ -61,7 +61,8 @@ struct RegisterStep<'a, 'b, P: Ports> {
     clock: Option<ClockState>,
 }
 
-/// What the first shard knows of the node's clock. Every shard receives the peers' measurements and hybrid times.
+/// The state of the node's clock. The first shard supplies it, since every shard receives the peers' measurements and
+/// hybrid times.
 #[derive(Clone, Copy)]
 struct ClockState {
     check: Result<(), ClockError>,

@@ -209,7 +209,7 @@ impl Session<'_, '_> {
     /// Returns whether a node's options name a zone, but its ring precedes the first final ring with zones.
     fn awaits_zone(&self, node: u32, layout: &Layout) -> bool {
         let first_zoned =
-            self.layouts.values().find(|it| it.ring.has_zones() && !it.ring.is_joint());
+            self.layouts.values().find(|layout| layout.ring.has_zones() && !layout.ring.is_joint());
         self.run.cluster.options(node).zone.is_some()
             && first_zoned.is_none_or(|zoned| layout.epoch() < zoned.epoch())
     }

@@ -180,7 +180,8 @@ fn every_ignored_test_has_a_step() {
                 let name =
                     lines.find_map(|line| line.strip_prefix("fn ")?.split('(').next()).unwrap();
                 let test = format!("{module}::{name}");
-                let has_step = commands.iter().any(|it| selects_ignored(it, target, &test));
+                let has_step =
+                    commands.iter().any(|command| selects_ignored(command, target, &test));
                 assert!(has_step || tools.contains(&name), "no step runs {test}");
             }
         }

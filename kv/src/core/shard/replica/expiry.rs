@@ -78,7 +78,9 @@ impl Shard {
         while budget > 0 && !is_complete {
             let expired_now;
             (expired_now, is_complete) =
-                self.store.expire_with(knob!(BATCH), env.now(), |it| env.persist_record(it));
+                self.store.expire_with(knob!(BATCH), env.now(), |tombstone| {
+                    env.persist_record(tombstone)
+                });
             self.expired += expired_now;
             budget = budget.saturating_sub(knob!(BATCH) + expired_now * EXPIRY_COST);
         }

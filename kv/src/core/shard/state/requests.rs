@@ -270,7 +270,8 @@ pub(crate) fn newest(answers: &[ReadResponse], owners: &Owners) -> Option<Record
     let newest = answers[newest].record.as_ref()?;
 
     let mut records = answers.iter().filter_map(|answer| answer.record.as_ref());
-    let tombstone = records.find(|it| it.version == newest.version && it.value.is_none());
+    let tombstone =
+        records.find(|record| record.version == newest.version && record.value.is_none());
     Some(tombstone.unwrap_or(newest).clone())
 }
 
