@@ -29,6 +29,8 @@ mod slot_map;
 mod small_map;
 mod state;
 mod step;
+#[cfg(test)]
+mod tests;
 mod transfer;
 mod turns;
 

@@ -333,3 +333,21 @@ fn write_uses_partially_allocated_segment() {
     }
     assert!(log.bytes() < 8 << 20, "{} bytes", log.bytes());
 }
+
+#[test]
+fn torn_compaction_batch_does_not_free_its_segment() {
+    let dir = tempfile::tempdir().unwrap();
+    let entries = write_journal(dir.path(), 10);
+
+    // Batch 11 has the live records of the first segment, and the floor that frees it.
+    let (mut log, _) = open(dir.path()).unwrap();
+    assert!(compact(&mut log, &latest(&entries)));
+    drop(log);
+
+    // The power fails before the fsync. The header of the batch is intact, but its first record is not.
+    let (segment, at) = position_of(11);
+    flip(dir.path(), segment, at + 90);
+
+    let (_, found) = open(dir.path()).unwrap();
+    assert_eq!(found, entries);
+}

@@ -364,6 +364,37 @@ fn compaction_rewrites_gc_horizon_without_purged_keys() {
 }
 
 #[test]
+fn compacted_gc_horizon_rejects_delayed_write_after_restart() {
+    let slot = slot_of("a", RING_SIZE);
+    let purged = |time, key| Entry::Collected(slot, Timestamp(time), vec![Key::trusted(key)]);
+    let segment = [purged(5, "{a}1"), purged(7, "{a}2")];
+
+    let addresses = ["h1:1", "h2:1"].map(String::from);
+    let ring = Arc::new(Ring::form(&addresses, 2, RING_SIZE).unwrap());
+    let config = NodeConfig { max_clock_drift: Micros(0), ..NodeConfig::default() };
+    let ports = FakePorts::always_durable();
+    let recovered = Recovered::replay(segment.clone());
+    let node = Node::start(NodeId(1), &config, ring.clone(), recovered, &ports);
+
+    // The segment is freed, so a restart finds only what compaction has appended.
+    node.rewrite_live(segment);
+    let recovered = Recovered::replay(ports.entries.take());
+    let restarted = Node::start(NodeId(1), &config, ring, recovered, &ports);
+
+    // The second tombstone has deleted this value.
+    let version = Version { timestamp: Timestamp(6), node: NodeId(2) };
+    let write = KeyRequest::Write {
+        op: OpId { shard: 0, sequence: 1 },
+        again: false,
+        key: Key::trusted("{a}2"),
+        record: Record { version, value: Some(Value::trusted("deleted")) },
+        sure_upto: Timestamp(0),
+    };
+    deliver(&restarted, NodeId(2), Message { epoch: Epoch(1), body: write.into() });
+    assert_eq!(records(&restarted), BTreeMap::new());
+}
+
+#[test]
 fn sharded_replay_matches_sorted_replay() {
     let config = NodeConfig { shards: 3, seed: 5, ..NodeConfig::default() };
 

@@ -196,3 +196,30 @@ fn batched_restore_keeps_its_version_whatever_a_replica_holds() {
         assert_eq!(world.replies(), [Reply::Written(restored.version)], "{held:?}");
     }
 }
+
+#[test]
+fn detached_read_does_not_count_the_ack_of_another_item() {
+    let mut world = World::new(3, 3);
+    world.put(2, "old", Level::All);
+    world.deliver_all();
+    world.put(2, "new", Level::Quorum);
+    world.deliver_all_but(1);
+    assert!(matches!(world.replies()[..], [Reply::Written(_), Reply::Written(_)]));
+
+    // n1 reads two keys in one batch. Its peer agrees only on the second.
+    world.run(1, |shard, env| {
+        for (id, key) in (0..).zip(["k", "{k}other"]) {
+            let get = Request::Get { key: Key::trusted(key), level: Level::Quorum, at_least: None };
+            shard.handle_in_batch(Input::Request(RequestId(id), slot_of_k(), get), env);
+        }
+        shard.send_batches(env);
+    });
+    assert_eq!(world.deliver(|_, _, name| name == "batch"), 1);
+
+    // The acknowledgement overtakes the response with the newer record.
+    assert_eq!(world.deliver(|_, _, name| name != "found"), 1);
+    assert_eq!(world.replies(), [Reply::Found(None)]);
+
+    world.deliver_all();
+    assert_eq!(value_of(&world.replies()[0]), Some("new"));
+}

@@ -90,3 +90,36 @@ fn probe_reply_to_earlier_incarnation_is_ignored() {
         assert_eq!(world.shards[&NodeId(1)].clocks().offsets().len(), measured);
     }
 }
+
+/// A clock that runs fast never jumps, so only a later probe shows that it is ahead.
+#[test]
+fn probe_stops_drifting_clock_from_expiring_value_early() {
+    const TRUE_TIME: u64 = 200_000;
+    const DRIFTED_TIME: u64 = 400_000;
+
+    let mut world = World::new(3, 3);
+    world.enable_clock_guard(0);
+    world.receive_probe_replies();
+
+    // The value expires 300 ms after the start of the test.
+    let value = Some(Value::trusted("v").until(Some(1_300.try_into().unwrap())));
+    let put = Request::Put { key: Key::trusted("k"), value, level: Level::All };
+    world.step(2, Input::Request(RequestId(1), slot_of_k(), put));
+    world.deliver_all();
+    assert!(matches!(world.replies()[..], [Reply::Written(_)]));
+
+    // By n1's clocks that time has passed. It probes its peers again, and then its expiry timer fires.
+    world.effects.now = TRUE_TIME;
+    let now = world.effects.now();
+    world.effects.now = DRIFTED_TIME;
+    for peer in [2, 3] {
+        let body = ShardBody::ProbeReply { shard: 0, sent: world.effects.uptime(), now };
+        world.step(1, Input::Message(NodeId(peer), Message { epoch: Epoch(1), body }));
+    }
+    world.step(1, Input::Timer(ShardTimer::Expire));
+
+    world.effects.now = TRUE_TIME;
+    world.get(2, Level::All);
+    world.deliver_all();
+    assert_eq!(value_of(&world.replies()[0]), Some("v"));
+}

@@ -3,7 +3,9 @@
 use super::*;
 use crate::core::{
     message::{Offer, PulledPage, SlotPull},
+    ring::capacity::tests::zoned,
     shard::state::pulls::SILENT_ROUNDS,
+    types::Limits,
 };
 
 const KEYS: usize = 7;
@@ -492,4 +494,37 @@ fn handover_offers_next_page_immediately() {
     let Change { mut world, .. } = Change::start(Some(&last));
     world.deliver_all();
     assert!(world.shards[&NodeId(1)].version(&last).is_some(), "no timer has to fire");
+}
+
+/// No joint ring precedes the one with higher limits, so every slot must keep its replicas.
+#[test]
+fn raising_limits_of_zoned_ring_keeps_quorum_writes_visible() {
+    let ring = Arc::new(zoned("aaabbc"));
+    let shards = (1..=6).map(|node| (NodeId(node), shard_of(node, 1, &ring))).collect();
+    let mut world = World { shards, effects: Effects::default(), waiting: Vec::new() };
+    let keys: Vec<Key> = (0..100).map(|number| Key::trusted(&format!("key{number}"))).collect();
+
+    // n6 replicates every slot, because it is alone in its zone. It misses the writes.
+    for key in &keys {
+        let value = Some(Value::trusted("v"));
+        let put = Request::Put { key: key.clone(), value, level: Level::Quorum };
+        world.step(1, Input::Request(RequestId(1), ring.slot_of(key.as_bytes()), put));
+        world.deliver_all_but(6);
+        assert!(matches!(world.replies()[..], [Reply::Written(_)]));
+    }
+
+    let raised = Arc::new(ring.with_raised_limits(Limits::MAX).unwrap().unwrap());
+    assert!(ring.may_be_followed_by(&raised));
+    for node in 1..=6 {
+        world.step(node, Input::Ring(raised.clone()));
+    }
+
+    // The reads must not depend on any handover, whose messages may be lost.
+    world.waiting.clear();
+    for key in &keys {
+        let get = Request::Get { key: key.clone(), level: Level::Quorum, at_least: None };
+        world.step(6, Input::Request(RequestId(2), ring.slot_of(key.as_bytes()), get));
+        world.deliver_all();
+        assert_eq!(value_of(&world.replies()[0]), Some("v"), "{key:?}");
+    }
 }
