@@ -440,6 +440,19 @@ fn reply_timeout_has_an_option_that_its_error_names() {
 }
 
 #[test]
+fn ring_wait_ends_at_its_timeout_if_the_node_is_silent() {
+    let mock = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = mock.local_addr().unwrap().to_string();
+
+    let timeouts = ["--timeout", "50ms", "--reply-timeout", "20s"];
+    let (code, _, message) =
+        orrery(&[&["ring", "--wait", "--connect", &address][..], &timeouts].concat());
+
+    assert_eq!(code, Some(1), "{message}");
+    assert!(message.contains(" 1 s (--timeout)"), "{message}");
+}
+
+#[test]
 fn command_that_is_suspended_and_resumed_still_gets_its_reply() {
     let mock = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = mock.local_addr().unwrap().to_string();

@@ -71,6 +71,13 @@ impl Connection {
         Self::connect_to(args, args.address(), OptionNames::NODE)
     }
 
+    /// Like [`Connection::connect`], with the time that is left of a command's `--timeout` as the reply timeout.
+    pub fn connect_within(args: &ConnectArgs, time_left: Duration) -> Result<Self> {
+        let credentials = args.credentials().map_err(|error| AccessDenied(format!("{error:#}")))?;
+        let names = OptionNames { timeout: "--timeout", ..OptionNames::NODE };
+        Self::open(credentials, args.address(), names, time_left)
+    }
+
     /// Connects to a node's client address, with the credentials in the arguments.
     pub fn connect_to(args: &ConnectArgs, address: &str, names: OptionNames) -> Result<Self> {
         let credentials = args.credentials().map_err(|error| AccessDenied(format!("{error:#}")))?;

@@ -60,8 +60,18 @@ impl<'a> AdminClient<'a> {
     }
 
     /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
-    fn poll(&mut self) -> Result<PollResult> {
-        Ok(match self.request(&["RING"]) {
+    fn poll(&mut self, until: Instant) -> Result<PollResult> {
+        // A silent node must not hold the command for an entire reply timeout beyond its own.
+        let seconds_left = until.saturating_duration_since(Instant::now()).as_secs();
+        let time_left = Duration::from_secs(seconds_left + 1);
+        let reply = if time_left < self.args.connect.reply_timeout {
+            Connection::connect_within(&self.args.connect, time_left)
+                .and_then(|mut connection| connection.request(&["RING"]))
+        } else {
+            self.request(&["RING"])
+        };
+
+        Ok(match reply {
             Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
             Ok(RespValue::Error(error)) if Cause::of(&error) == Some(Cause::NotReady) => {
                 self.connection = None;
@@ -189,7 +199,7 @@ pub fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Resu
     let until = Instant::now() + timeout;
     let mut reporter = ProgressReporter::new();
     loop {
-        match node.poll()? {
+        match node.poll(until)? {
             PollResult::View(view) if view.is_settled() => {
                 reporter.report(format!("{} is settled", view.node));
                 return Ok(());

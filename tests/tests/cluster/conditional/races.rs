@@ -167,7 +167,7 @@ fn increment_without_a_majority_times_out_and_counts_once_at_most() {
     let mut session = cluster.session(0);
     session.expect(&[
         ("CONSISTENCY READ one WRITE one", "OK"),
-        ("INCR k", "TIMEOUT …may have been applied, once at most; settle the outcome with GETEX before you retry"),
+        ("INCR k", "TIMEOUT …may have been applied, once at most; settle the outcome with GETEX before you retry: on this connection, or on another after a wait (8 s by default)"),
         ("GET k", "10"),
     ]);
     cluster.nodes[1] = cluster.process(1);

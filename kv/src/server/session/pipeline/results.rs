@@ -133,11 +133,11 @@ impl CommandResults {
 const PARTIAL: &str = "PARTIAL only some keys were written; read the keys to find out which, or retry the command unless it is EXEC";
 
 /// The error for a conditional command that timed out. Unlike a plain write, it is not safe to repeat.
-const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; settle the outcome with GETEX before you retry";
+const CONDITIONAL_TIMEOUT: &str = "TIMEOUT too few replicas responded in time; the command may have been applied, once at most; settle the outcome with GETEX before you retry: on this connection, or on another after a wait (8 s by default)";
 
 /// The error for a conditional command that is too long for the limits under which it began, but may have run under higher
 /// ones. Replicas report only the value before it, so its outcome is unknown.
-pub const LIMITS_RAISED: &str = "TIMEOUT --max-value was raised while the command ran; it may have been applied, once at most; settle the outcome with GETEX before you retry";
+pub const LIMITS_RAISED: &str = "TIMEOUT --max-value was raised while the command ran; it may have been applied, once at most; settle the outcome with GETEX before you retry: on this connection, or on another after a wait (8 s by default)";
 
 /// The error for a reply that would exceed the size limit.
 pub const REPLY_TOO_LARGE: &str = "ERR reply too large; request fewer keys";
