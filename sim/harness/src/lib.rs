@@ -125,7 +125,7 @@ pub use self::{
 
 released_names!(crate);
 
-/// The interface to the crate `hooks`. It may change in any release.
+/// The interface to the crate `hooks`.
 #[doc(hidden)]
 pub mod ambient {
     pub use crate::util::ambient::{
@@ -133,7 +133,7 @@ pub mod ambient {
     };
 }
 
-/// The arguments that `orrery-sim` and `cargo sim` share with [`Sim::main`]. They may change in any release.
+/// The arguments that `orrery-sim` and `cargo sim` share with [`Sim::main`].
 #[doc(hidden)]
 pub mod arguments {
     pub use crate::{
@@ -142,13 +142,13 @@ pub mod arguments {
     };
 }
 
-/// The interface to the crate `programs`. It may change in any release.
+/// The interface to the crate `programs`.
 #[doc(hidden)]
 pub mod guest {
     pub use crate::node::guest::*;
 }
 
-/// The check and the report of a recorded history, for the crate `programs`. It may change in any release.
+/// The check and the report of a recorded history, for the crate `programs`.
 #[doc(hidden)]
 pub mod recorded {
     pub use crate::{
@@ -157,7 +157,7 @@ pub mod recorded {
     };
 }
 
-/// The parts of a watchdog, for the crates `sim` and `model`. They may change in any release.
+/// The parts of a watchdog, for the crates `sim` and `model`.
 #[doc(hidden)]
 pub mod watchdog {
     pub use crate::util::watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist};

@@ -48,45 +48,34 @@
 //! calls and at some atomic instructions, so a race that needs a switch elsewhere is not explored. It is
 //! not a sandbox for hostile programs.
 
-mod assertions;
 #[doc(hidden)]
 pub mod cli;
 mod config;
-mod driver;
 pub mod exec;
-mod executable;
-#[doc(hidden)]
-pub mod fuzz;
 mod history;
-mod image;
+mod host;
 mod instance;
+mod launch;
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 mod linux;
-mod node_command;
 pub mod operations;
-mod pcap;
-mod placeholders;
 mod program;
-mod program_log;
 pub mod protocol;
-mod recipe;
-mod setup;
-mod snapshot;
 mod supervision;
-mod target;
-mod task;
 mod text;
-mod text_file;
-#[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
-mod unsupported;
-mod vocabulary;
 
 pub use self::{
+    instance::task::{Action, Check},
     program::{Program, ProgramNode, Restart, cluster},
-    task::{Action, Check},
 };
+
+/// The fuzz targets of the readers of users' input.
+#[doc(hidden)]
+pub mod fuzz {
+    pub use crate::cli::fuzz::{history, reply, test_file};
+}
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.
 pub fn unsupported() -> Option<&'static str> {
-    target::UNSUPPORTED
+    launch::target::UNSUPPORTED
 }

@@ -34,7 +34,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 11] = [
+const LAYERS: [(&str, &str, &str); 12] = [
     (
         "kv/src",
         "core",
@@ -63,11 +63,16 @@ const LAYERS: [(&str, &str, &str); 11] = [
         "",
         "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < node register < generate verdict < runner < model sim < low_level",
     ),
+    (
+        "sim/programs/src",
+        "",
+        "host text < operations supervision < history linux < launch < exec protocol < instance < program < config < cli",
+    ),
     ("sim/programs/src", "linux", "abi < platform trace < kernel < boot syscalls < supervisor"),
     (
         "sim/programs/src",
         "linux/kernel",
-        "clock entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < task < state < operations",
+        "clock entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
     ),
     ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];

@@ -77,22 +77,25 @@ pub(super) fn source(fault: FaultType) -> Source {
 /// those that a failure does not need.
 pub(super) fn add_node_faults(plan: &mut Plan, checks: &Checks) {
     let applicable = || FaultType::all().filter(|fault| checks.may_get(*fault));
-    let for_us = plan.heal_at_ms * 1_000;
+    add_conditions(plan, applicable());
 
     for fault in applicable() {
+        if let Source::Function(add) = source(fault) {
+            add(plan, &mut Random::new(plan.seed, fault.name()));
+        }
+    }
+}
+
+/// Adds each of these faults that is a condition, in its share of the runs.
+pub(super) fn add_conditions(plan: &mut Plan, faults: impl Iterator<Item = FaultType>) {
+    let for_us = plan.heal_at_ms * 1_000;
+    for fault in faults {
         if let Source::Condition { kind, share } = source(fault)
             && Random::new(plan.seed, fault.name()).random_bool(share)
         {
             for node in 1..=plan.cluster.nodes {
                 plan.extension.faults.push(PlannedFault::new(0, for_us, kind(node)));
             }
-        }
-    }
-
-    for fault in applicable() {
-        if let Source::Function(add) = source(fault) {
-            let mut random = Random::new(plan.seed, fault.name());
-            add(plan, &mut random);
         }
     }
 }

@@ -6,6 +6,7 @@ pub(crate) mod aimed_run;
 mod faults;
 mod programs;
 pub(crate) mod role_plans;
+pub(crate) mod role_site;
 pub(crate) mod settings;
 pub(crate) mod steering;
 mod storage_run;

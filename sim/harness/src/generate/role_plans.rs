@@ -33,9 +33,9 @@ pub(super) fn draw_sizes(seed: u64, checks: &Checks) -> Vec<RoleSize> {
     checks.roles.iter().map(|role| role.size(random.random_range(role.sizes.clone()))).collect()
 }
 
-/// Adds the administrative steps, and moves the operations and some faults to the test's own clients, if it has any.
+/// Adds the administrative steps, and moves the operations to the test's own clients, if it has any.
 pub(super) fn add_roles(scenario: &mut Scenario) {
-    let Scenario { seed, cluster, operations, faults, changes, heal_at_ms, .. } = scenario;
+    let Scenario { seed, cluster, operations, changes, heal_at_ms, .. } = scenario;
     let layout = cluster.layout();
     let random = |purpose| Random::new(*seed, purpose);
 
@@ -53,19 +53,17 @@ pub(super) fn add_roles(scenario: &mut Scenario) {
             clients.start + operation.client
         };
     }
-
-    if !clients.is_empty() {
-        add_client_faults(&layout, faults, *heal_at_ms, &mut random("client faults"));
-    }
 }
 
-fn add_client_faults(
-    layout: &Layout<'_>,
-    faults: &mut Vec<Fault>,
-    load_ms: u64,
-    random: &mut Random,
-) {
+/// Adds the faults of the test's own clients, if it has any.
+pub(super) fn add_client_faults(scenario: &mut Scenario) {
+    let Scenario { seed, cluster, faults, heal_at_ms, .. } = scenario;
+    let layout = cluster.layout();
     let clients = layout.hosts_for(Purpose::Client);
+    if clients.is_empty() {
+        return;
+    }
+    let random = &mut Random::new(*seed, "client faults");
 
     // A deposed leader does harm only if some clients still reach it.
     for fault in faults.iter_mut() {
@@ -89,8 +87,8 @@ fn add_client_faults(
         ];
 
         let kind = pick(&kinds, random);
-        let at_ms = random.random_range(0..load_ms);
-        faults.push(Fault { at_ms, for_ms: random.random_range(10..=load_ms / 4), kind });
+        let at_ms = random.random_range(0..*heal_at_ms);
+        faults.push(Fault { at_ms, for_ms: random.random_range(10..=*heal_at_ms / 4), kind });
     }
 }
 

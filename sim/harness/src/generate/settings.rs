@@ -3,7 +3,9 @@
 use std::ops::RangeInclusive;
 
 use super::{
-    role_plans::{add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults},
+    role_plans::{
+        add_client_faults, add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults,
+    },
     steering::Steering,
 };
 use crate::{
@@ -12,7 +14,7 @@ use crate::{
         clock::ClockSpec,
         fault::{Fault, FaultKind},
         fault_table::{ByDefault, FaultType, NodeKinds, Prerequisite},
-        network::Network,
+        network::{Link, Network},
         scenario::{Operation, version::FileVersion},
     },
     node::{
@@ -20,16 +22,12 @@ use crate::{
         scenario::{Call, Cluster, Plan, Scenario},
     },
     platform::topology::RoleSize,
-    record::tally::Tally,
     util::random::Random,
 };
 
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
 /// records.
 pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
-
-/// The tick of a kernel with 250 Hz. Some runtimes poll with far shorter sleeps, which can be a third of all their calls.
-const COARSE_SLEEP_US: u64 = 4_000;
 
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
@@ -41,9 +39,9 @@ pub(crate) struct Settings {
     pub(crate) warm_up_ms: u64,
     pub(crate) client_timeout_us: u64,
     pub(crate) max_latency_us: u64,
-    pub(crate) disabled_faults: Vec<&'static str>,
+    pub(crate) disabled_faults: Vec<FaultType>,
     /// The optional faults that are on.
-    pub(crate) enabled_faults: Vec<&'static str>,
+    pub(crate) enabled_faults: Vec<FaultType>,
     pub(crate) drift_ppm: u32,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
@@ -87,13 +85,9 @@ pub(super) fn aimed_seed(seed: u64, round: u32) -> u64 {
 }
 
 impl Settings {
-    /// Generates one run of a seed. Round 0 has faults at random times, and later rounds aim them.
+    /// Generates one run of a seed of state machines or services. Round 0 has faults at random times, and later rounds aim them.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
-        if checks.has_programs() {
-            return self.program_plan(seed, round, &Tally::default(), checks);
-        }
-
         let plan = if round == 0 {
             self.scenario(seed, checks).into()
         } else {
@@ -121,37 +115,6 @@ impl Settings {
         checks: &Checks,
     ) -> Option<Plan> {
         Some(self.with_platform(self.long_outage(aimed_seed(seed, round), outage_ms, checks)?))
-    }
-
-    /// Generates the run without load or faults that shows whether programs start, and how long that takes.
-    pub(crate) fn rehearsal(&self, checks: &Checks) -> Plan {
-        let settings = Self { is_fault_free: true, warm_up_ms: 0, ..self.clone() };
-        let mut plan = settings.plan(0, 0, checks);
-        plan.operations.clear();
-        plan.changes.clear();
-        plan.cluster.is_rehearsal = true;
-        plan.cluster.min_sleep_us = self.coarse_sleep_us();
-
-        // A start in several steps depends on the latencies, and the warm-up must suffice for every seed.
-        if checks.has_start_up() {
-            plan.network.usual.latency_us.1 = self.max_latency_us;
-            plan.cluster.sync_us = SYNC_US[1];
-        }
-        plan
-    }
-
-    /// Generates the run that measures how long the cluster needs to recover.
-    pub(crate) fn probe(&self, checks: &Checks) -> Plan {
-        let mut plan = Self { is_fault_free: true, ..self.clone() }.plan(0, 0, checks);
-        plan.operations.clear();
-        plan.cluster.is_probe = true;
-        plan.cluster.min_sleep_us = self.coarse_sleep_us();
-        plan
-    }
-
-    /// Returns the least length of a sleep in a run with coarse timers. A late wake-up is a short pause.
-    pub(super) fn coarse_sleep_us(&self) -> u64 {
-        if self.is_fault_free || !self.allows(FaultType::Pause) { 0 } else { COARSE_SLEEP_US }
     }
 
     /// Adds the settings that all runs share.
@@ -185,21 +148,14 @@ impl Settings {
 
     /// Returns whether a type of fault is on.
     pub(crate) fn allows(&self, fault: FaultType) -> bool {
-        let is_among = |names: &[&str]| names.iter().any(|name| fault.is_named(name));
-        let is_wanted = match fault.row().default {
-            ByDefault::On => true,
-            ByDefault::Off => is_among(&self.enabled_faults),
-        };
-
-        is_wanted
-            && !is_among(&self.disabled_faults)
+        (fault.row().default == ByDefault::On || self.enabled_faults.contains(&fault))
+            && !self.disabled_faults.contains(&fault)
             && fault.row().prerequisites.iter().all(|prerequisite| self.meets(*prerequisite))
     }
 
     /// Returns whether the test has passed a fault of files to `with_fault`.
     pub(crate) fn names_file_fault(&self) -> bool {
-        let mut of_files = FaultType::all().filter(|fault| fault.row().nodes == NodeKinds::Files);
-        of_files.any(|fault| self.enabled_faults.iter().any(|name| fault.is_named(name)))
+        self.enabled_faults.iter().any(|fault| fault.row().nodes == NodeKinds::Files)
     }
 
     fn meets(&self, prerequisite: Prerequisite) -> bool {
@@ -230,8 +186,18 @@ impl Settings {
     /// Generates a seed's scenario, whose faults come at random times.
     pub(crate) fn scenario(&self, seed: u64, checks: &Checks) -> Scenario {
         let cluster = self.cluster(seed, checks);
-        let nodes = cluster.nodes;
-        let servers = cluster.layout().servers();
+        let network = self.network(seed, cluster.nodes);
+        let mut scenario = self.load(seed, cluster, network);
+
+        scenario.faults = self.faults(seed, scenario.cluster.layout().servers());
+        add_client_faults(&mut scenario);
+        scenario.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        scenario
+    }
+
+    /// Generates a seed's requests and administrative steps, as a scenario without faults.
+    pub(super) fn load(&self, seed: u64, cluster: Cluster, network: Network) -> Scenario {
+        let checks = &cluster.checks;
 
         // On average, half of a client's time goes to thinking, and the rest is left for the requests.
         let max_think_us =
@@ -241,30 +207,29 @@ impl Settings {
         let operations = (1..=self.operations).map(|unique| {
             let client = random.random_range(0..self.clients);
             let after_us = random.random_range(0..=max_think_us.min(self.load_ms * 500));
-            let node = random.random_range(1..=nodes);
+            let node = random.random_range(1..=cluster.nodes);
             let request = (checks.spec().generate)(&earlier, &mut random, u64::from(unique));
             earlier.push(request.clone());
             Operation { client, after_us, node, action: Call(request) }
         });
+        let operations = if checks.has_clients() { operations.collect() } else { Vec::new() };
 
         let mut scenario = Scenario {
             version: FileVersion,
             seed,
             cluster,
-            network: self.network(seed, nodes),
+            network,
             changes: Vec::new(),
             stale: None,
             cut_off: Vec::new(),
-            operations: if checks.has_clients() { operations.collect() } else { Vec::new() },
-            faults: self.faults(seed, servers),
+            operations,
+            faults: Vec::new(),
             script: Vec::new(),
             heal_at_ms: self.load_ms,
             converge_within_ms: 10_000 + self.client_timeout_us / 1_000,
         };
-
-        if !checks.is_plain() {
+        if !scenario.cluster.checks.is_plain() {
             add_roles(&mut scenario);
-            scenario.faults.retain(|fault| self.allows(fault.kind.fault_type()));
         }
         scenario
     }
@@ -273,14 +238,19 @@ impl Settings {
         let mut network = swarm::network(nodes, &mut Random::new(seed, "links"));
         let links = network.links.iter_mut().map(|(_, _, link)| link);
         for link in links.chain([&mut network.usual]) {
-            let (min, max) = link.latency_us;
-            link.latency_us = (min.min(self.max_latency_us), max.min(self.max_latency_us));
-            // On an ordered link, each loss takes all messages in flight with it.
-            let divisor = if self.ordered_links { 10 } else { 1 };
-            link.loss = link.loss * u32::from(self.message_loss) / divisor;
-            link.duplicate *= u32::from(self.message_duplication);
+            self.restrict_link(link);
         }
         network
+    }
+
+    /// Keeps a link within the test's limits on latency, loss and duplicates.
+    pub(super) fn restrict_link(&self, link: &mut Link) {
+        let (min, max) = link.latency_us;
+        link.latency_us = (min.min(self.max_latency_us), max.min(self.max_latency_us));
+        // On an ordered link, each loss takes all messages in flight with it.
+        let divisor = if self.ordered_links { 10 } else { 1 };
+        link.loss = link.loss * u32::from(self.message_loss) / divisor;
+        link.duplicate *= u32::from(self.message_duplication);
     }
 
     fn faults(&self, seed: u64, nodes: u32) -> Vec<Fault> {

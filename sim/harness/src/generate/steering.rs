@@ -2,25 +2,38 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
-use crate::{
-    input::{
-        fault_table::FaultType,
-        scenario::validation::{Validation, invalid, within},
-    },
-    node::role_site::RoleSite,
-};
+use strum::VariantArray as _;
 
-/// The faults that take a node out of service, and that a test can weigh.
-pub(crate) const OUTAGES: [FaultType; 5] = [
-    FaultType::Crash,
-    FaultType::ProcessCrash,
-    FaultType::GracefulStop,
-    FaultType::Partition,
-    FaultType::Pause,
-];
+use super::role_site::RoleSite;
+use crate::input::{
+    fault_table::FaultType,
+    scenario::validation::{Validation, invalid, within},
+};
 
 const MAX_WEIGHT: u32 = 1_000;
 const MAX_LENGTH_MS: u64 = 120_000;
+
+/// A way to take a node out of service. A test can weigh each.
+#[derive(Clone, Copy, PartialEq, strum::VariantArray)]
+pub(super) enum Outage {
+    PowerFailure,
+    Kill,
+    GracefulStop,
+    Partition,
+    Pause,
+}
+
+impl From<Outage> for FaultType {
+    fn from(outage: Outage) -> Self {
+        match outage {
+            Outage::PowerFailure => Self::Crash,
+            Outage::Kill => Self::ProcessCrash,
+            Outage::GracefulStop => Self::GracefulStop,
+            Outage::Partition => Self::Partition,
+            Outage::Pause => Self::Pause,
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Steering {
@@ -45,9 +58,10 @@ impl Steering {
     }
 
     pub(crate) fn validate(&self) -> Validation {
+        let outages = || Outage::VARIANTS.iter().copied().map(FaultType::from);
         for (name, weight) in &self.weights {
-            if !OUTAGES.iter().any(|fault| fault.is_named(name)) {
-                let known = OUTAGES.map(FaultType::name).join(", ");
+            if !outages().any(|fault| fault.is_named(name)) {
+                let known = outages().map(FaultType::name).collect::<Vec<_>>().join(", ");
                 return invalid(format!(
                     "{name:?} has a weight, but the faults that take one are: {known}"
                 ));

@@ -6,25 +6,26 @@ use super::{
     boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
     boxed_spec::{BoxedState, SpecType},
     context::Context,
-    cpu_time::CpuLedger,
-    exports::Exports,
-    known_failure::KnownFailure,
     role::{Purpose, RoleOptions},
+    run_settings::RunSettings,
     task::{RequestWording, Task, Vocabulary},
     watchdog::{Progress, run_callback},
 };
 use crate::{
     check::{
+        known_failure::KnownFailure,
         linearizability::{self, DEFAULT_BUDGET, Operation, Verdict, search::Limits},
         violation::Violation,
     },
     explore::sweep::DETERMINISM,
     input::fault_table::{FaultType, NodeKinds},
     platform::{
+        exports::Exports,
         limits::{MAX_EFFECTS, MAX_STEPS},
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
+    record::cpu_time::CpuLedger,
     run::{LIVENESS, RUNAWAY, STEP_LIMIT},
     util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
@@ -185,6 +186,10 @@ impl Checks {
         self.roles.iter().any(|role| role.program.is_some())
     }
 
+    pub(crate) fn run_settings(&self) -> &'static RunSettings {
+        if self.has_programs() { &RunSettings::PROGRAMS } else { &RunSettings::RUST }
+    }
+
     /// Returns whether any node runs tasks.
     pub(crate) fn has_services(&self) -> bool {
         self.roles.iter().any(|role| role.node_type.is_async && role.program.is_none())
@@ -315,6 +320,7 @@ impl Checks {
     /// Describes the properties that are off, each with its option.
     pub(crate) fn gaps(&self, has_peers: bool) -> [Option<&'static str>; 5] {
         let has_clients = self.has_clients();
+        let sees_peers = has_peers && self.run_settings().sees_state;
         [
             (has_clients && !self.checks_history(), "linearizability (`linearizability_budget`)"),
             (has_clients && self.liveness_limit.is_none(), "liveness (`liveness`)"),
@@ -323,11 +329,11 @@ impl Checks {
                 "no progress was required while a node was down (`tolerates`)",
             ),
             (
-                has_peers && !self.compares_replicas() && !self.has_programs(),
+                sees_peers && !self.compares_replicas(),
                 "nothing compared the replicas (`converges`)",
             ),
             (
-                has_peers && self.quiet_period.is_none() && !self.has_programs(),
+                sees_peers && self.quiet_period.is_none(),
                 "whether an idle cluster stops sending (`goes_quiet`)",
             ),
         ]

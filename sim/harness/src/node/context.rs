@@ -13,21 +13,21 @@ use std::{
 
 use rustc_hash::FxHashMap;
 
-use super::{
-    boxed_spec::BoxedValue, cpu_time::CpuLedger, exports::Exports, host_reads::HostReads,
-    prefix_cache::CacheAccess, watchdog::Progress,
-};
+use super::{boxed_spec::BoxedValue, watchdog::Progress};
 use crate::{
     check::violation::Violation,
     disk::volume::Volume,
     events::annotation::Annotation,
     input::plan::Conditions,
     platform::{
+        exports::Exports,
         kernel::Platform,
         limits::{sampled_weight, too_many_effects},
+        prefix_cache::CacheAccess,
         site::Site,
         topology::NodeId,
     },
+    record::{cpu_time::CpuLedger, host_reads::HostReads},
     util::{
         panics::{describe_panic, forget_panics},
         random::{Random, derive_seed},

@@ -44,6 +44,11 @@ impl Layout<'_> {
         tested.map(|role| self.topology.initial(role).collect()).collect()
     }
 
+    /// Returns the initial nodes under test that may crash.
+    pub(crate) fn crashable_servers(&self) -> Vec<NodeId> {
+        self.tested_roles().into_iter().flatten().filter(|node| self.may_crash(*node)).collect()
+    }
+
     /// Returns the hosts of client programs, of test commands and of the test's own clients.
     pub(crate) fn clients(&self) -> Vec<NodeId> {
         let is_client = |role: &RoleOptions| {

@@ -19,7 +19,6 @@ use super::{
     boxed_node::BoxedMessage,
     boxed_spec::{BoxedRequest, BoxedValue},
     context::RequestId,
-    cpu_time::Phase,
     fault_points::FaultPoints,
     task::{Instruction, TaskId},
     view::Nodes,
@@ -30,7 +29,7 @@ use crate::{
     platform::{
         fs::path::set_volume_of_step, limits::MAX_EFFECTS, site::ConfigValue, topology::NodeId,
     },
-    record::history::Outcome,
+    record::{cpu_time::Phase, history::Outcome},
 };
 
 /// The number of unread messages that a client or a script holds. Later ones are dropped.

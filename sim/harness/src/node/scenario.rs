@@ -6,22 +6,24 @@ use derive_where::derive_where;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
-    boxed_spec::BoxedRequest, checks::Checks, host_reads::HostReads, layout::Layout,
-    membership::AdminStep, prefix_cache::CacheAccess, role::MAX_HOSTS,
+    boxed_spec::BoxedRequest, checks::Checks, layout::Layout, membership::AdminStep,
+    role::MAX_HOSTS,
 };
 use crate::{
     input::{
         clock::ClockSpec,
         plan,
         scenario::{
-            self, ScenarioError, Setup,
+            self, ScenarioError, Setup, StoryStyle,
             validation::{MAX_MS, MAX_US, Validation, invalid_field, within},
         },
     },
     platform::{
         kernel::REVISION,
+        prefix_cache::CacheAccess,
         topology::{RoleSize, Topology},
     },
+    record::host_reads::HostReads,
     util::text::count,
 };
 
@@ -278,8 +280,8 @@ impl Setup for Cluster {
         !self.ordered_disks
     }
 
-    fn has_programs(&self) -> bool {
-        self.checks.has_programs()
+    fn story_style(&self) -> StoryStyle {
+        self.checks.run_settings().story_style
     }
 
     fn node_names(&self) -> Vec<String> {

@@ -9,7 +9,6 @@ use std::{
 
 use super::{
     context::Context,
-    cpu_time::Phase,
     fault_points::FaultPoints,
     link::RunLink,
     membership::Membership,
@@ -21,6 +20,7 @@ use crate::{
         site::{Site, draw_configs},
         topology::NodeId,
     },
+    record::cpu_time::Phase,
     util::random::{Random, derive_seed},
 };
 

@@ -1,4 +1,6 @@
-//! The results of a run that do not depend on the system: its history and its counters.
+//! The results of a run that do not depend on the system: its history, its counters, and its use of the host.
 
+pub(crate) mod cpu_time;
 pub mod history;
+pub(crate) mod host_reads;
 pub mod tally;

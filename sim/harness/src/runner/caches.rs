@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::{node::prefix_cache::PrefixCache, util::text::print_stderr};
+use crate::{platform::prefix_cache::PrefixCache, util::text::print_stderr};
 
 /// The number of families that have a cache. The last seeds of one overlap the first of the next.
 const MAX_FAMILIES: usize = 2;

@@ -21,19 +21,20 @@ use crate::{
         determinism::{explain_for_programs, recheck},
         sweep::{caught, is_nondeterministic, thread_cpu},
     },
-    generate::role_plans::fit_to_roles,
+    generate::{role_plans::fit_to_roles, role_site::RoleSite},
     input::scenario::Setup as _,
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, Checks},
         fault_points::firings,
-        prefix_cache::{CacheAccess, CacheScope},
         role::Purpose,
-        role_site::RoleSite,
         scenario::Plan,
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
-    platform::limits::{LARGEST_MESSAGE, MAX_EFFECTS, MAX_PROGRAM_TRAFFIC, MAX_TRAFFIC, TRAFFIC},
+    platform::{
+        limits::{LARGEST_MESSAGE, MAX_EFFECTS, TRAFFIC},
+        prefix_cache::{CacheAccess, CacheScope},
+    },
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{names::with_node_names, panics::quiet_this_thread},
     verdict::{
@@ -183,9 +184,10 @@ impl Runner {
         }
         fit_to_roles(&mut plan);
 
+        let settings = plan.cluster.checks.run_settings();
         let origin = Arc::new(Origin { plan, seed });
         let _registration = self.watchdog.watch(progress.clone(), origin.clone());
-        let cpu_before = origin.plan.cluster.checks.has_programs().then(thread_cpu);
+        let cpu_before = settings.is_costly.then(thread_cpu);
         let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
         if let Some(before) = cpu_before {
             origin.plan.cluster.checks.cpu_time.add_run(thread_cpu() - before);
@@ -194,7 +196,7 @@ impl Runner {
         if let Some(violation) = &mut verdict.violation
             && [RUNAWAY, STEP_LIMIT].contains(&violation.property)
         {
-            if !origin.plan.cluster.checks.has_programs() {
+            if settings.sees_state {
                 progress.explain(violation);
             }
             omit_late_messages(&mut verdict.told);
@@ -217,7 +219,7 @@ impl Runner {
             verdict.tally.add_checks(known.counter(), 1);
             verdict.violation = None;
         }
-        if verdict.violation.is_some() && checks.has_programs() {
+        if verdict.violation.is_some() && settings.is_costly {
             let is_cold = origin.plan.cluster.prefix_cache.is_none();
             self.failed_runs().add(&origin.plan, seed.filter(|_| is_cold), verdict.hash);
         }
@@ -233,9 +235,8 @@ impl Runner {
         seed: Option<u64>,
         scope: CacheScope,
     ) -> Option<Verdict<Adapter>> {
-        let checks = &plan.cluster.checks;
         let has_shared_part = scope == CacheScope::EntireRun || plan.cluster.boot_seed.is_some();
-        if !checks.has_programs() || !checks.has_prefix_cache || !has_shared_part {
+        if !plan.cluster.checks.has_prefix_cache || !has_shared_part {
             return None;
         }
 
@@ -273,9 +274,9 @@ impl Runner {
     /// Runs a plan for its story, and fails if a second run differs.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
-        // Runs of programs may differ only rarely, so the log of the first must be comparable.
-        let has_programs = plan.cluster.checks.has_programs();
-        if has_programs {
+        // The host makes runs differ only rarely, so the log of the first must be comparable.
+        let may_diverge = plan.cluster.checks.run_settings().may_diverge;
+        if may_diverge {
             detail_this_thread();
         }
 
@@ -284,14 +285,14 @@ impl Runner {
             return Ok(verdict);
         }
 
-        let first_text = verdict.text.as_ref().filter(|_| has_programs).cloned();
+        let first_text = verdict.text.as_ref().filter(|_| may_diverge).cloned();
         let rerun = |keep_text| {
             quiet_this_thread();
             self.run(plan.clone(), None, keep_text)
         };
         match recheck(verdict.hash, verdict.violation.clone(), first_text, rerun) {
             Some(mut violation) if is_nondeterministic(&violation) => {
-                if has_programs {
+                if may_diverge {
                     explain_for_programs(&mut violation);
                 }
                 Err(violation.into())
@@ -352,8 +353,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let checks = &plan.cluster.checks;
     let nodes = u64::from(plan.cluster.nodes);
     let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
-    let node_traffic = if checks.has_programs() { MAX_PROGRAM_TRAFFIC } else { MAX_TRAFFIC };
-    let max_traffic = checks.scaled(node_traffic * nodes);
+    let max_traffic = checks.scaled(checks.run_settings().max_traffic * nodes);
 
     let mut run = Run::of_plan(plan, keep_text);
     run.world_mut().attach_volumes(plan.cluster.boot_seed.unwrap_or(plan.seed));

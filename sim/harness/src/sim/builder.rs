@@ -86,16 +86,15 @@ impl<N: Node> Sim<N> {
 
     /// Like [`without`](Self::without), by a name such as `"clogged link"` or `"stalled fsync"`. An
     /// unknown name fails the test, with the list of names.
-    pub fn without_fault(mut self, name: &'static str) -> Self {
-        self.inner.settings.disabled_faults.push(name);
+    pub fn without_fault(mut self, name: &str) -> Self {
+        self.inner.disable_fault(name);
         self
     }
 
     /// Turns on a fault of [files](crate::fs) that a correct system may fail: `"full disk"`, `"failed fsync"` or
     /// `"disk corruption"`. In a run they all hit one node. By default they are off.
-    pub fn with_fault(mut self, name: &'static str) -> Self {
-        self.inner.settings.disabled_faults.retain(|other| !other.eq_ignore_ascii_case(name));
-        self.inner.settings.enabled_faults.push(name);
+    pub fn with_fault(mut self, name: &str) -> Self {
+        self.inner.enable_fault(name);
         self
     }
 

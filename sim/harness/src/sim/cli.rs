@@ -20,7 +20,8 @@ use crate::{
         shard::{self, Identity},
         sweep::{Sweep, SweepResult},
     },
-    node::{checks::CONFIGURATION, prefix_cache::CacheScope, scenario::Plan},
+    node::{checks::CONFIGURATION, scenario::Plan},
+    platform::prefix_cache::CacheScope,
     runner::Runner,
     util::text,
     verdict::failure::{self, Failure, invalid},
@@ -87,7 +88,7 @@ impl Simulation {
         invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
 
         let rehearsed =
-            if invocation.reads_scenario() { Ok(self.clone()) } else { self.rehearsed() };
+            if invocation.reads_scenario() { Ok(self.clone()) } else { self.policy().rehearsed() };
         let prepared = match rehearsed {
             // The calls, the log or the core of a program that does not start show why.
             Err(_)
@@ -217,13 +218,13 @@ impl Simulation {
             Regressions::default()
         };
 
-        let steps = self.time_limit.is_none().then(|| self.passes() * sweep.seeds);
+        let steps = self.time_limit.is_none().then(|| self.policy().passes() * sweep.seeds);
         let progress = if is_quiet {
             Progress::hidden()
         } else {
             Progress::new(steps, self.describe_progress(&sweep, 0, false), true)
         };
-        let swept = self.sweep(runner, &sweep, &progress)?;
+        let swept = self.policy().sweep(runner, &sweep, &progress)?;
         drop(progress);
 
         if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    node::cpu_time::{CpuUsage, Phase},
+    record::cpu_time::{CpuUsage, Phase},
     util::text::one_line,
 };
 

@@ -52,9 +52,8 @@ impl Generator for Plans<'_> {
     type Change = AdminStep;
 
     fn plan(&self, seed: u64) -> Plan {
-        let Simulation { settings, checks, aimed_runs, .. } = self.0;
-        let round = Random::new(seed, "round").random_range(0..=aimed_runs.unwrap_or(3));
-        let mut plan = settings.plan(seed, round, checks);
+        let round = Random::new(seed, "round").random_range(0..=self.0.aimed_runs.unwrap_or(3));
+        let mut plan = self.0.policy().plan(seed, round);
         // Edited requests take their unique values from above those of the plan, and the final writes must exceed both.
         if let Some(highest) = &mut plan.cluster.final_writes_above {
             *highest += MAX_EDITS;

@@ -11,13 +11,13 @@ mod fuzz;
 #[cfg(feature = "async")]
 mod hosts;
 mod junit;
+mod policy;
 mod progress;
 mod regressions;
 mod rehearsal;
 mod replay;
 pub(crate) mod role;
 mod search;
-mod seed_runs;
 mod shrinking;
 mod simulation;
 mod steering;
@@ -130,7 +130,7 @@ impl<N: Node> Sim<N> {
     /// Fails if the cluster does not start, serve or repeat.
     pub fn doctor(&self) -> Result<Summary, Box<Failure>> {
         self.inner.validate()?;
-        self.inner.rehearsed()?.guard(Simulation::examine)
+        self.inner.policy().rehearsed()?.guard(Simulation::examine)
     }
 
     /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
@@ -170,21 +170,21 @@ impl<N: Node> Sim<N> {
         self.invoke(Invocation::parse(arguments.into_iter().map(Into::into).collect()))
     }
 
-    /// Makes advice name the keys of the file of `orrery-sim`. It may change in any release.
+    /// Makes advice name the keys of the file of `orrery-sim`.
     #[doc(hidden)]
     pub fn described_by_file(mut self) -> Self {
         self.inner.checks.is_from_file = true;
         self
     }
 
-    /// Sets the encoder of `replay --pcap`. It may change in any release.
+    /// Sets the encoder of `replay --pcap`.
     #[doc(hidden)]
     pub fn capture_format(mut self, format: crate::platform::tcp::capture::CaptureFormat) -> Self {
         self.inner.capture_format = Some(format);
         self
     }
 
-    /// Runs a command that `orrery-sim` has parsed. It may change in any release.
+    /// Runs a command that `orrery-sim` has parsed.
     #[doc(hidden)]
     pub fn invoke(self, invocation: Invocation) -> ExitCode {
         self.inner.main(invocation)

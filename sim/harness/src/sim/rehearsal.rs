@@ -5,17 +5,12 @@ use super::{
 };
 use crate::{
     explore::sweep::Sweep,
-    node::{
-        checks::CONFIGURATION,
-        cpu_time::{CpuLedger, CpuUsage},
-        role::Purpose,
-        role_site::RoleSite,
+    node::{checks::CONFIGURATION, role::Purpose},
+    record::{
+        cpu_time::CpuUsage,
+        tally::{Tally, Topic},
     },
-    record::tally::{Tally, Topic},
-    runner::{
-        Runner,
-        director::{START_UP_US, probe::RECOVERY_US},
-    },
+    runner::{Runner, director::START_UP_US},
     util::{
         panics::quiet_this_thread,
         text::{length, one_line},
@@ -26,35 +21,10 @@ use crate::{
     },
 };
 
-/// The multiple of milliseconds to which a measured warm-up is rounded up.
-const WARM_UP_STEP_MS: u64 = 100;
-
 impl Simulation {
-    /// Starts the programs of a test once without faults, so that a mistake in its options gets a quick error. Returns the
-    /// test with the warm-up that they need, unless it sets one.
-    pub(super) fn rehearsed(&self) -> Result<Self, Box<Failure>> {
-        let mut rehearsed = self.clone();
-        rehearsed.checks.cpu_time = CpuLedger::default();
-        if !self.checks.has_programs() || self.checks.has_role_for(Purpose::Script) {
-            return Ok(rehearsed);
-        }
-
-        let ready_ms = rehearsed.guard(Self::rehearse)?;
-        if !self.has_warm_up {
-            // Other seeds take somewhat longer.
-            rehearsed.settings.warm_up_ms =
-                (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
-        }
-        let tally = rehearsed.guard(Self::probe)?;
-        let steering = &mut rehearsed.settings.steering;
-        steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
-        steering.sites = RoleSite::all(&tally).map(|(site, _)| site).collect();
-        Ok(rehearsed)
-    }
-
     /// Measures the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn probe(&self, runner: &Runner) -> Result<Tally, Box<Failure>> {
+    pub(super) fn probe(&self, runner: &Runner) -> Result<Tally, Box<Failure>> {
         quiet_this_thread();
 
         // The test's own clients have no timeout, and might wait for a paused node forever.
@@ -66,7 +36,7 @@ impl Simulation {
 
     /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
+    pub(super) fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
         quiet_this_thread();
         let mut plan = self.settings.rehearsal(&self.checks);
         plan.cluster.checks.known_failures.clear();
@@ -105,7 +75,7 @@ impl Simulation {
         *self.checks.cpu_time.usage() = CpuUsage::default();
 
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
-        let swept = calm.sweep(runner, &sweep, &Progress::hidden())?;
+        let swept = calm.policy().sweep(runner, &sweep, &Progress::hidden())?;
         calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
             // The seed has other runs in a sweep.
             failure.seed = None;

@@ -14,10 +14,12 @@ use crate::{
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, micros},
-        exports::{Collected, Exports},
         scenario::Plan,
     },
-    platform::tcp::capture::{SentPacket, capture},
+    platform::{
+        exports::{Collected, Exports},
+        tcp::capture::{SentPacket, capture},
+    },
     run::Verdict,
     runner::Runner,
     story::{self, timeline},
@@ -62,7 +64,7 @@ impl Simulation {
         if mistake.is_none() {
             text += &failure::story_of(plan, &verdict, file);
         }
-        if self.checks.has_programs() && file.is_some() {
+        if self.checks.run_settings().may_diverge && file.is_some() {
             let mut differences = drift::differences(plan, &verdict);
             differences.extend(drift::changed_programs(plan));
             json["differences"] = json!(differences);
@@ -134,13 +136,7 @@ impl Simulation {
             }
         }
 
-        if !self.checks.has_programs()
-            && (logs.is_some() || cores.is_some() || args.stop_before_fault.is_some())
-        {
-            return Err(invalid(
-                "--logs, --cores and --stop-before-fault need a cluster of programs",
-            ));
-        }
+        self.policy().validate_replay(args)?;
         if pcap.is_some() && (self.capture_format.is_none() || self.checks.has_hooks) {
             return Err(invalid("--pcap needs a cluster of programs, without hooks"));
         }

@@ -1,6 +1,6 @@
 //! The search of a simulation: its regressions, its seeds, and the shrinking of a failure.
 
-use std::{env, path::Path, sync::Mutex};
+use std::{env, path::Path};
 
 use super::{
     progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
@@ -9,11 +9,9 @@ use crate::{
     check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
+        determinism::explain_for_programs,
         shrink::is_same_failure,
-        sweep::{
-            FIRST_RERUNS, Failed, Reruns, Sweep, SweepResult, abandonable_sweep,
-            is_nondeterministic,
-        },
+        sweep::{Failed, Reruns, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
     },
     generate::settings::Settings,
     input::{
@@ -21,9 +19,12 @@ use crate::{
         scenario::validation::{Validation, within},
     },
     node::{
+        adapter::Adapter,
         checks::{CONFIGURATION, micros},
         role::{self, Purpose},
+        scenario::Plan,
     },
+    run::Verdict,
     runner::{self, Runner},
     util::{
         panics::{catch_quietly, quiet_this_thread},
@@ -66,8 +67,8 @@ impl Simulation {
             logs: None,
         };
 
-        self.rehearsed()?.guard(move |sim, runner| {
-            let swept = sim.sweep(runner, &sweep, &Progress::hidden())?;
+        self.policy().rehearsed()?.guard(move |sim, runner| {
+            let swept = sim.policy().sweep(runner, &sweep, &Progress::hidden())?;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
                 sim.check_coverage(&swept)?;
@@ -142,8 +143,7 @@ impl Simulation {
 
     /// Checks the names that the test has passed to `without_fault` and `with_fault`.
     fn validate_fault_names(&self) -> Result<(), Box<Failure>> {
-        let is_known = |name: &str| FaultType::all().any(|fault| fault.is_named(name));
-        if let Some(name) = self.settings.disabled_faults.iter().find(|name| !is_known(name)) {
+        if let Some(name) = &self.unknown_fault {
             let known = FaultType::all().filter(|fault| {
                 fault.row().default == ByDefault::On && fault.row().nodes != NodeKinds::OwnJournal
             });
@@ -153,8 +153,7 @@ impl Simulation {
             )));
         }
 
-        let is_optional = |name: &str| FaultType::optional().any(|fault| fault.is_named(name));
-        if let Some(name) = self.settings.enabled_faults.iter().find(|name| !is_optional(name)) {
+        if let Some(name) = &self.unknown_optional_fault {
             let optional = Vec::from_iter(FaultType::optional().map(FaultType::name)).join(", ");
             return Err(invalid(format!(
                 "{} names {name:?}, but the faults that are off by default are: {optional}",
@@ -164,61 +163,25 @@ impl Simulation {
         Ok(())
     }
 
-    /// Runs the seeds. `progress` counts up to their number times that of the [passes](Self::passes).
+    /// Makes one pass over the seeds, in which `run` takes a seed and whether to keep the text of its log.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn sweep(
+    pub(super) fn sweep_pass(
         &self,
         runner: &Runner,
         sweep: &Sweep,
-        progress: &Progress,
+        reruns: Reruns,
+        progress: impl Fn(u64) + Sync,
+        run: impl Fn(u64, bool) -> Verdict<Adapter> + Sync,
     ) -> Result<SweepResult, Box<Failure>> {
-        let announced = Mutex::new(Vec::new());
-        let pass = |is_aimed: bool| {
-            let run = |seed: u64, keep_text: bool| {
-                quiet_this_thread();
-                // State that outlives a run may make only the very first runs differ, which no rerun would show again.
-                detail_this_thread();
-                let offset = seed.wrapping_sub(sweep.from);
-                if self.checks.has_programs() {
-                    let verdict = self.run_program_seed(runner, seed, offset, keep_text);
-                    if let Some(violation) = &verdict.violation
-                        && self.is_new_failure(
-                            &mut announced.lock().expect("lock is not poisoned"),
-                            violation,
-                        )
-                    {
-                        progress.announce(&self.save_unshrunk(runner, seed, violation));
-                    }
-                    verdict
-                } else if is_aimed {
-                    self.run_aimed(runner, seed, keep_text).verdict
-                } else {
-                    self.run_first(runner, seed, keep_text || offset < FIRST_RERUNS)
-                }
-            };
-
-            let progress = |done| {
-                progress.update(
-                    done + sweep.seeds * u64::from(is_aimed),
-                    self.describe_progress(sweep, done, is_aimed),
-                )
-            };
-            let reruns =
-                if self.checks.has_programs() { Reruns::ByCaller } else { Reruns::BySweep };
-            let is_abandoned = &runner.watchdog.is_abandoned;
-            abandonable_sweep(sweep, run, progress, is_abandoned, self.time_limit, reruns)
-                .map_err(invalid)
+        let run = |seed, keep_text| {
+            quiet_this_thread();
+            // State that outlives a run may make only the very first runs differ, which no rerun would show again.
+            detail_this_thread();
+            run(seed, keep_text)
         };
-
-        let mut swept = pass(false)?;
-        let goes_on = swept.failed.is_empty() || !sweep.stop_at_first;
-        if self.passes() == 2 && self.aimed_runs != Some(0) && goes_on {
-            add_aimed_pass(&mut swept, pass(true)?);
-        }
-        if self.checks.has_programs() {
-            swept.cpu = self.checks.cpu_time.usage().total();
-        }
-        Ok(swept)
+        let is_abandoned = &runner.watchdog.is_abandoned;
+        abandonable_sweep(sweep, run, progress, is_abandoned, self.time_limit, reruns)
+            .map_err(invalid)
     }
 
     pub(super) fn describe_progress(&self, sweep: &Sweep, done: u64, is_aimed: bool) -> String {
@@ -234,32 +197,11 @@ impl Simulation {
     }
 
     /// Adds a failure to those that a sweep reports, unless they have its like or are complete. Shrinking is costly.
-    fn is_new_failure(&self, seen: &mut Vec<Violation>, violation: &Violation) -> bool {
+    pub(super) fn is_new_failure(&self, seen: &mut Vec<Violation>, violation: &Violation) -> bool {
         let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
         let is_new = seen.len() < limit && !seen.iter().any(|it| is_same_failure(it, violation));
         seen.extend(is_new.then(|| violation.clone()));
         is_new
-    }
-
-    /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
-        let line = format!("seed {seed} fails: {}", violation.property);
-        let path = self.output.checkpoint(Some(seed));
-        let is_wanted = self.output.is_command_line && violation.property != CONFIGURATION;
-
-        match runner
-            .failed_runs()
-            .plan(seed)
-            .filter(|_| is_wanted)
-            .map(|plan| failure::write(&path, &plan.text()))
-        {
-            Some(Ok(())) => {
-                format!("{line}; until it is shrunk, its scenario is {}", path.display())
-            }
-            Some(Err(error)) => format!("{line}; {}", error.violation.what),
-            None => line,
-        }
     }
 
     /// Fails if a regression or a seed has failed. It shrinks the first seed, or that of each distinct failure if the sweep
@@ -311,14 +253,27 @@ impl Simulation {
         Err(Box::new(Failure { others: failures.collect(), ..first }))
     }
 
+    /// Returns the plan of a seed's first failing run, or else that of its first run, with its aimed faults listed.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
+        let find = || {
+            quiet_this_thread();
+            runner.pinned(&self.policy().failing_plan(runner, seed))
+        };
+
+        // A fresh thread, as in the sweep.
+        let found = std::thread::scope(|scope| scope.spawn(find).join());
+        found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
         let Failed { seed, violation } = failed;
         let mut failure = if is_nondeterministic(violation) || violation.property == CONFIGURATION {
             // Shrinking needs a run that repeats, and a mistake in the options has none to shrink.
             let mut violation = violation.clone();
-            if self.checks.has_programs() {
-                crate::explore::determinism::explain_for_programs(&mut violation);
+            if self.checks.run_settings().may_diverge {
+                explain_for_programs(&mut violation);
             }
             violation.into()
         } else {
@@ -333,21 +288,6 @@ impl Simulation {
         failure.seed = Some(*seed);
         failure
     }
-}
-
-/// Adds the result of the aimed runs to that of the first runs of the same seeds.
-fn add_aimed_pass(swept: &mut SweepResult, aimed: SweepResult) {
-    // The sort is stable, so a seed that fails in both passes keeps the simpler failure of its first run.
-    swept.failed.extend(aimed.failed);
-    swept.failed.sort_by_key(|failed| failed.seed);
-    swept.failed.dedup_by_key(|failed| failed.seed);
-
-    swept.tally.merge(&aimed.tally);
-    swept.hash = swept.hash.wrapping_add(aimed.hash);
-    swept.events += aimed.events;
-    swept.simulated_us += aimed.simulated_us;
-    swept.cpu += aimed.cpu;
-    swept.wall += aimed.wall;
 }
 
 /// Reads a number from an environment variable. An empty variable counts as unset.

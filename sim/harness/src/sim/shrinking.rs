@@ -6,12 +6,12 @@ use super::{progress::Progress, simulation::Simulation};
 use crate::{
     check::violation::Violation,
     explore::{
-        shrink::{Budget, ShrinkResult, frugal::shrink_frugally, is_same_failure, shrink_plan},
+        shrink::{Budget, ShrinkResult, frugal::shrink_frugally, shrink_plan},
         sweep::DETERMINISM,
     },
     generate::role_plans::fit_to_roles,
-    node::{host_reads::HostReads, prefix_cache::CacheScope, scenario::Plan},
-    run::{RUNAWAY, STEP_LIMIT},
+    node::{adapter::Adapter, scenario::Plan},
+    run::{RUNAWAY, STEP_LIMIT, Verdict},
     runner::Runner,
     util::{panics::quiet_this_thread, text::count},
     verdict::{
@@ -38,7 +38,7 @@ impl Simulation {
             if [RUNAWAY, STEP_LIMIT].contains(&violation.property) || self.shrink_runs == Some(0) {
                 Some(scenario.clone())
             } else {
-                self.shrink(runner, scenario).map(|shrunk| {
+                self.policy().shrink(runner, scenario).map(|shrunk| {
                     is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
                     shrunk.scenario
                 })
@@ -72,7 +72,7 @@ impl Simulation {
         }
     }
 
-    /// Saves a plan that has shown `violation`, and reports its replay. A scenario of programs also records that run.
+    /// Saves a plan that has shown `violation`, and reports its replay.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn save_and_replay(
         &self,
@@ -84,49 +84,25 @@ impl Simulation {
         // The file comes first: its name then depends only on the plan, and a program may list the directory that gains it.
         plan.cluster.programs = self.checks.fingerprints();
         let path = self.output.save(&plan, violation, directory)?;
-        if !self.checks.has_programs() {
-            return runner.replay(&plan, &path, &self.output);
-        }
-
-        plan.cluster.host_reads = Some(HostReads::default());
-        let verdict = runner.run_repeatably(&plan)?;
-        if verdict.violation.is_some() {
-            drift::record(&mut plan, &verdict);
-            failure::write(&path, &plan.text())?;
-        }
-        self.output.report(&plan, &verdict, &path)
+        self.policy().replay_saved(runner, plan, &path)
     }
 
-    /// Shrinks with the prefix cache, and again without it if a cold start does not confirm the result.
+    /// Shrinks a scenario within the test's budget. `run_cached` may supply the verdict of a candidate more cheaply.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn shrink(&self, runner: &Runner, scenario: &Plan) -> Option<ShrinkResult<Plan>> {
-        let shrunk = self.shrink_once(runner, scenario);
-        if !self.checks.has_programs() || !self.checks.has_prefix_cache {
-            return shrunk;
-        }
-
-        let is_confirmed = shrunk.as_ref().is_some_and(|shrunk| {
-            let cold = runner.run(shrunk.scenario.clone(), None, false).violation;
-            cold.is_some_and(|it| is_same_failure(&shrunk.violation, &it))
-        });
-        if is_confirmed {
-            return shrunk;
-        }
-        runner.caches.turn_off();
-        self.shrink_once(runner, scenario)
-    }
-
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn shrink_once(&self, runner: &Runner, scenario: &Plan) -> Option<ShrinkResult<Plan>> {
+    pub(super) fn shrink(
+        &self,
+        runner: &Runner,
+        scenario: &Plan,
+        run_cached: impl Fn(&Plan) -> Option<Verdict<Adapter>> + Sync,
+    ) -> Option<ShrinkResult<Plan>> {
         let budget = Budget { time: self.shrink_for, jobs: Self::cores() };
         let caller = std::thread::current().id();
         let run = |scenario: &Plan, keep_text: bool| {
             if std::thread::current().id() != caller {
                 quiet_this_thread();
             }
-            let cached =
-                (!keep_text).then(|| runner.run_cached(scenario, None, CacheScope::EntireRun));
-            cached.flatten().unwrap_or_else(|| runner.run(scenario.clone(), None, keep_text))
+            let cached = if keep_text { None } else { run_cached(scenario) };
+            cached.unwrap_or_else(|| runner.run(scenario.clone(), None, keep_text))
         };
 
         let Some(max_runs) = self.shrink_runs else {

@@ -5,6 +5,7 @@ use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Dura
 use super::role::BoxedRole;
 use crate::{
     generate::settings::Settings,
+    input::fault_table::FaultType,
     node::{
         boxed_node::NodeType,
         boxed_spec::SpecType,
@@ -41,6 +42,9 @@ pub(super) struct Simulation {
     /// Whether the test has set the number of requests, and a workload.
     pub(super) has_request_count: bool,
     has_workload: bool,
+    /// The first names that `without_fault` and `with_fault` have not accepted.
+    pub(super) unknown_fault: Option<String>,
+    pub(super) unknown_optional_fault: Option<String>,
     /// The first mistake in the options that later ones would hide.
     pub(super) mistake: Option<String>,
 }
@@ -65,6 +69,8 @@ impl Simulation {
             fault_points: Vec::new(),
             has_request_count: false,
             has_workload: false,
+            unknown_fault: None,
+            unknown_optional_fault: None,
             mistake: None,
         };
         if node_type.message_type == TypeId::of::<NoMessage>() {
@@ -111,6 +117,22 @@ impl Simulation {
             if role.purpose == Purpose::Client {
                 role.sizes = count..=count;
             }
+        }
+    }
+
+    pub(super) fn disable_fault(&mut self, name: &str) {
+        match FaultType::all().find(|fault| fault.is_named(name)) {
+            Some(fault) => self.settings.disabled_faults.push(fault),
+            None => _ = self.unknown_fault.get_or_insert(name.into()),
+        }
+    }
+
+    pub(super) fn enable_fault(&mut self, name: &str) {
+        if let Some(fault) = FaultType::optional().find(|fault| fault.is_named(name)) {
+            self.settings.disabled_faults.retain(|other| *other != fault);
+            self.settings.enabled_faults.push(fault);
+        } else {
+            self.unknown_optional_fault.get_or_insert(name.into());
         }
     }
 

@@ -3,7 +3,10 @@
 use std::{ops::RangeInclusive, time::Duration};
 
 use super::Sim;
-use crate::node::{checks::micros, interface::Node, known_failure::KnownFailure};
+use crate::{
+    check::known_failure::KnownFailure,
+    node::{checks::micros, interface::Node},
+};
 
 /// Steering the search of programs.
 impl<N: Node> Sim<N> {

@@ -287,9 +287,7 @@ impl Simulation {
         if omitted > 0 {
             gaps.push(format!("{omitted} more of that kind, which `doctor` lists"));
         }
-        if self.checks.has_programs() {
-            gaps.push("races between the threads of a program that need a switch away from system calls and atomic instructions".into());
-        }
+        gaps.extend(self.checks.run_settings().blind_spot.map(String::from));
 
         if tally.count(Topic::Event, FILES) > 0 {
             if !self.settings.strict_disks {
@@ -464,7 +462,7 @@ impl Simulation {
         gaps.extend(self.gaps_of_roles(tally));
         gaps.extend(self.unfired_fault_points(tally));
 
-        if self.reached.is_empty() && !self.checks.has_programs() {
+        if self.reached.is_empty() && self.checks.run_settings().sees_state {
             gaps.push("any `io.sometimes` in code that never ran (`reaches`)".into());
         }
         if !self.checks.has_role_for(Purpose::Script) && !self.is_standalone() {

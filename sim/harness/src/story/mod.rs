@@ -23,7 +23,7 @@ use self::{
 };
 use crate::{
     events::annotation::Annotation,
-    input::scenario::Setup as _,
+    input::scenario::{Setup as _, StoryStyle},
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
@@ -70,7 +70,7 @@ fn format_story<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> String {
-    if scenario.cluster.has_programs() {
+    if scenario.cluster.story_style() == StoryStyle::Causes {
         return timeline::program_story(origin, scenario, verdict, width);
     }
 

@@ -13,8 +13,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::{
     input::plan::{FileHashes, SavedRun},
-    node::{adapter::Adapter, host_reads::HostReads, scenario::Plan},
+    node::{adapter::Adapter, scenario::Plan},
     platform::kernel::REVISION,
+    record::host_reads::HostReads,
     run::Verdict,
     util::text::{count, one_line},
 };
@@ -77,7 +78,7 @@ fn hash_of(path: &str) -> io::Result<String> {
 /// Returns whether a run of programs has passed, and is not known to be the saved one.
 pub(crate) fn is_inconclusive(plan: &Plan, verdict: &Verdict<Adapter>) -> bool {
     let saved = plan.extension.saved_run.as_ref();
-    plan.cluster.checks.has_programs()
+    plan.cluster.checks.run_settings().may_diverge
         && verdict.violation.is_none()
         && saved.is_none_or(|saved| saved.log_hash != log_hash(verdict))
 }

@@ -9,12 +9,13 @@ use std::{
 use super::drift;
 use crate::{
     check::violation::Violation,
+    input::scenario::StoryStyle,
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, Checks},
-        host_reads::HostReads,
         scenario::{self, Plan},
     },
+    record::host_reads::HostReads,
     run::Verdict,
     story::{story, story_of_file, timeline},
     util::text,
@@ -329,11 +330,10 @@ impl Output {
 /// Formats the story of a run, whose scenario may come from a file.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
-    // The lines of programs are long, and a file or a pipe has no edge.
-    let width = if scenario.cluster.checks.has_programs() {
-        text::width_or(timeline::STORY_WIDTH)
-    } else {
-        text::width()
+    let width = match scenario.cluster.checks.run_settings().story_style {
+        StoryStyle::Events => text::width(),
+        // Its lines are long, and a file or a pipe has no edge.
+        StoryStyle::Causes => text::width_or(timeline::STORY_WIDTH),
     };
     let mut story = match file {
         Some(file) => story_of_file(file, scenario, verdict, width),

@@ -6,6 +6,7 @@ use super::properties::SCRIPT;
 use crate::{
     check::linearizability::Wording as _,
     events::annotation::Annotation,
+    input::scenario::StoryStyle,
     interface::system::{RecordedOperationOf, System as _},
     node::{
         adapter::Adapter,
@@ -36,7 +37,7 @@ struct ShownSegment {
 #[derive(Default)]
 pub(crate) struct NodeNarrator {
     segments: BTreeSet<ShownSegment>,
-    has_programs: bool,
+    style: StoryStyle,
     wording: RequestWording,
     /// The errors of operations, by the logical times of their invocations.
     errors: BTreeMap<u64, String>,
@@ -44,8 +45,8 @@ pub(crate) struct NodeNarrator {
 
 impl NodeNarrator {
     fn describe(&self, message: &BoxedMessage) -> Option<String> {
-        let readable = self.has_programs.then(|| message.packet()?.readable());
-        readable.flatten().or_else(|| message.describe())
+        let packet = (self.style == StoryStyle::Causes).then(|| message.packet()?.readable());
+        packet.flatten().or_else(|| message.describe())
     }
 
     /// Returns whether a segment repeats one that the reader has seen arrive, or be lost in the same way.
@@ -75,7 +76,7 @@ impl Narrator<Adapter> for NodeNarrator {
         });
         Self {
             segments: BTreeSet::new(),
-            has_programs: cluster.checks.has_programs(),
+            style: cluster.checks.run_settings().story_style,
             wording: cluster.checks.wording(),
             errors: errors.collect(),
         }
@@ -91,7 +92,7 @@ impl Narrator<Adapter> for NodeNarrator {
 
     fn answer(&self, operation: &RecordedOperationOf<Adapter>, answer: &BoxedValue) -> String {
         let result = self.wording.response(&operation.action.0, answer);
-        if self.has_programs { result } else { format!("ok {result}") }
+        if self.style == StoryStyle::Causes { result } else { format!("ok {result}") }
     }
 
     fn legend(&self, key: &str) -> Option<String> {

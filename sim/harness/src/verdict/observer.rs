@@ -133,7 +133,7 @@ impl Invariant<Adapter> for Observer {
         check_replies(step, node, &conflicts)?;
 
         self.steps += 1;
-        if self.steps > checks.max_steps && !is_within_rate_of_programs(self.steps, step) {
+        if self.steps > checks.max_steps && !is_within_step_rate(self.steps, step) {
             let message = format!(
                 "the run exceeded {} steps; look for a storm of messages or timers, or raise `{}`",
                 checks.max_steps,
@@ -161,10 +161,11 @@ impl Invariant<Adapter> for Observer {
     }
 }
 
-/// Returns whether a run of programs is within `max_steps` for each ten seconds. Its seed may have made it minutes long.
-fn is_within_rate_of_programs(steps: u64, step: &StepContext<'_, Adapter>) -> bool {
+/// Returns whether the limit on steps applies to each period of a run, and the run is within it.
+fn is_within_step_rate(steps: u64, step: &StepContext<'_, Adapter>) -> bool {
     let checks = &step.setup.checks;
-    checks.has_programs() && steps <= checks.max_steps.saturating_mul(step.at_us / 10_000_000)
+    let period_us = checks.run_settings().step_limit_period_us;
+    period_us.is_some_and(|period| steps <= checks.max_steps.saturating_mul(step.at_us / period))
 }
 
 /// Returns a node's status. Only a story asks for it, so a panic must not change the verdict.

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::requests::kind;
 use crate::{
+    check::known_failure::KNOWN_FAILURE,
+    generate::role_site::RoleSite,
     interface::system::RecordedOperationOf,
     node::{
         adapter::Adapter,
         boxed_spec::BoxedValue,
         checks::Checks,
         context::RequestId,
-        known_failure::KNOWN_FAILURE,
-        role_site::RoleSite,
         scenario::{Call, Plan},
     },
     record::{

@@ -10,7 +10,7 @@ use crate::{
     input::{
         clock::START_US,
         plan::{Aiming, PlannedFault, PlannedKind},
-        scenario::Setup as _,
+        scenario::{Setup as _, StoryStyle},
     },
     record::tally::Topic,
     util::{random::derive_seed, text::one_line},
@@ -103,7 +103,7 @@ impl<S: HasInvariants> World<S> {
             return;
         };
         let operation = one_line(&activity.prevented.unwrap_or_default());
-        if self.setup.has_programs() {
+        if self.setup.story_style() == StoryStyle::Causes {
             self.log.annotate(self.at, || Annotation::CrashPoint { node, is_kill, operation });
         } else {
             self.add_story_line(FILE, || format!("n{node} crashes before it {operation}"));
@@ -116,7 +116,7 @@ impl<S: HasInvariants> World<S> {
         let Some(volume) = self.volume(node) else { return };
         volume.write_back(self.at);
         let lines = volume.crash(is_kill);
-        if self.setup.has_programs() {
+        if self.setup.story_style() == StoryStyle::Causes {
             if !is_kill && (self.hosts.node(node).is_some() || !lines.is_empty()) {
                 self.add_story_line(DISK, || format!("n{node} {}", power_report::summary(lines)));
             }

@@ -12,8 +12,7 @@ use serde_json::json;
 use super::arguments::Check;
 use crate::{
     history::{self, MAX_MEBIBYTES, Report},
-    text::{file_name, print},
-    text_file,
+    text::{self, file_name, print},
 };
 
 pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
@@ -31,10 +30,10 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
     }
 
     let (name, text) = if is_stdin {
-        let text = text_file::read_from(std::io::stdin(), MAX_MEBIBYTES);
+        let text = text::file::read_from(std::io::stdin(), MAX_MEBIBYTES);
         ("stdin".into(), text.map_err(|cause| format!("cannot read the standard input: {cause}"))?)
     } else {
-        (file_name(history), text_file::read(history, MAX_MEBIBYTES)?)
+        (file_name(history), text::file::read(history, MAX_MEBIBYTES)?)
     };
     let report = history::check(text, options).map_err(|error| error.describe(&name))?;
     let page = page.and_then(|page| draw(&report, &name, &page));

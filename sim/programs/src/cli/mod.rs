@@ -5,6 +5,7 @@ mod check;
 mod demo;
 mod dispatch;
 mod exec;
+pub(crate) mod fuzz;
 mod init;
 mod manual;
 mod simulate;

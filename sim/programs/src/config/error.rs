@@ -4,10 +4,7 @@ use std::path::Path;
 
 use toml::Spanned;
 
-use crate::{
-    text::{excerpt, file_name, unknown},
-    text_file::line_at,
-};
+use crate::text::{excerpt, file::line_at, file_name, unknown};
 
 pub(super) struct Mistake {
     /// The offset in the file, in bytes. A missing table has none.

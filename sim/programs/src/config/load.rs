@@ -18,7 +18,7 @@ use crate::{
         RegisterTransactions, Transactions, UniqueIds,
         choice::{Choice, WorkloadName},
     },
-    text_file,
+    text,
 };
 
 const MAX_MEBIBYTES: u64 = 1;
@@ -34,7 +34,7 @@ pub(crate) struct Loaded {
 
 /// Loads a file. An error names the line of the mistake.
 pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
-    parse(path, &text_file::read(path, MAX_MEBIBYTES)?)
+    parse(path, &text::file::read(path, MAX_MEBIBYTES)?)
 }
 
 /// Loads the text of the file `path`.

@@ -50,12 +50,11 @@ pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
 }
 
 fn apply_faults(mut sim: Cluster, faults: &Faults) -> Cluster {
-    // The harness takes static names, and a process loads one file.
     for name in &faults.without {
-        sim = sim.without_fault(name.clone().leak());
+        sim = sim.without_fault(name);
     }
     for name in &faults.with {
-        sim = sim.with_fault(name.clone().leak());
+        sim = sim.with_fault(name);
     }
     if faults.crashes == Some(false) {
         sim = sim.without_crashes();

@@ -9,8 +9,8 @@ use super::{
     schema::{self, File},
 };
 use crate::{
+    instance::task::{ACTION, Action, Check},
     program::Program,
-    task::{ACTION, Action, Check},
     text::unknown,
 };
 

@@ -14,8 +14,9 @@ use super::{
     outcome::{Ending, Error, Output},
 };
 use crate::{
-    executable::Executable, placeholders::literal, recipe::Recipe, snapshot::Snapshot,
-    supervision::Event, target::UNSUPPORTED,
+    host::{directory_copy::DirectoryCopy, executable::Executable},
+    launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
+    supervision::Event,
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -159,12 +160,12 @@ impl Command {
         self.recipe.validate()?;
 
         let recipe = self.resolve()?;
-        let snapshot = match &self.directory {
-            Some(directory) => Snapshot::read(directory, &self.read_only)?,
-            None if self.read_only.is_empty() => Snapshot::default(),
+        let copy = match &self.directory {
+            Some(directory) => DirectoryCopy::read(directory, &self.read_only)?,
+            None if self.read_only.is_empty() => DirectoryCopy::default(),
             None => return Err("`read_only` needs a `directory`".into()),
         };
-        Ok(Job { recipe, snapshot, timeout: self.timeout, traces: false, core_directory: None })
+        Ok(Job { recipe, copy, timeout: self.timeout, traces: false, core_directory: None })
     }
 
     /// Returns the recipe with its executable.

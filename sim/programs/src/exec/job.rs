@@ -13,11 +13,13 @@ use harness::{
 
 use super::outcome::{Ending, Output};
 use crate::{
-    placeholders::View,
-    recipe::{Recipe, temporary_entry},
-    snapshot::Snapshot,
+    host::directory_copy::DirectoryCopy,
+    launch::{
+        placeholders::View,
+        recipe::{Recipe, temporary_entry},
+        target::Supervisor,
+    },
     supervision::{Event, Exit, Input, MAX_GAPS, Mode},
-    target::Supervisor,
 };
 
 const HOST_NAME: &str = "node";
@@ -27,7 +29,7 @@ pub(crate) type Sink<'a> = &'a mut dyn FnMut(Event) -> Result<(), Ending>;
 
 pub(crate) struct Job {
     pub(super) recipe: Recipe,
-    pub(super) snapshot: Snapshot,
+    pub(super) copy: DirectoryCopy,
     pub(super) timeout: Duration,
     /// Whether its system calls are among its events.
     pub(crate) traces: bool,
@@ -51,13 +53,13 @@ impl Job {
     }
 
     fn start(&self, machine: &Machine<'_>, seed: u64, input: Input) -> Result<Supervisor, String> {
-        self.snapshot.image.install(machine.volume(), "")?;
+        self.copy.tree.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
         launch.mode = Mode::Command(input);
         launch.core_prefix = self.core_prefix(seed);
-        launch.host_paths.extend(self.snapshot.shown.iter().filter_map(|it| temporary_entry(it)));
+        launch.host_paths.extend(self.copy.shown.iter().filter_map(|it| temporary_entry(it)));
 
         Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
             .map_err(|violation| violation.what)
@@ -107,7 +109,7 @@ impl Job {
             }
         }
 
-        for path in &self.snapshot.omitted {
+        for path in &self.copy.omitted {
             not_checked
                 .push(format!("{path:?} is a socket, a FIFO or a device, and was not copied"));
         }

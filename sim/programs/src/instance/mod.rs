@@ -1,9 +1,11 @@
 //! One start of a program on a node.
 
+pub(crate) mod driver;
 mod exit;
+mod running_tasks;
 mod shell;
 mod start_command;
-mod tasks;
+pub(crate) mod task;
 mod tool_driver;
 
 use std::{
@@ -20,23 +22,25 @@ use harness::{
 };
 
 use self::{
+    driver::{Answer, Answers, Codec, Driver, Route},
+    running_tasks::RunningTasks,
     shell::{Shell, check_line, record_line},
     start_command::StartCommand,
-    tasks::RunningTasks,
+    task::TaskBody,
     tool_driver::{ToolCodec, ToolDriver},
 };
 use crate::{
-    assertions::Catalog,
-    driver::{Answer, Answers, Codec, Driver, Route},
-    executable::{CommandLine, shim_advice},
-    placeholders::View,
-    program_log::ProgramLog,
+    host::executable::{CommandLine, shim_advice},
+    launch::{
+        assertions::Catalog,
+        placeholders::View,
+        program_log::ProgramLog,
+        recipe::{Readiness, Recipe},
+        setup::Disks,
+        target::Supervisor,
+    },
     protocol::Decoded,
-    recipe::{Readiness, Recipe},
-    setup::Disks,
     supervision::{Exit, Mode, Step},
-    target::Supervisor,
-    task::TaskBody,
 };
 
 /// The number of the latest refusals that an error names.

@@ -8,8 +8,11 @@ use harness::{
 };
 
 use crate::{
-    executable::CommandLine, node_command::NodeCommand, program_log::shape_of, recipe::Recipe,
-    supervision::Exit, target::Supervisor,
+    host::executable::CommandLine,
+    launch::{
+        node_command::NodeCommand, program_log::shape_of, recipe::Recipe, target::Supervisor,
+    },
+    supervision::Exit,
 };
 
 /// The property that a forbidden line of a log violates.

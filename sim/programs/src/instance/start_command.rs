@@ -5,7 +5,7 @@ use std::time::Duration;
 use harness::Violation;
 
 use super::shell::Shell;
-use crate::{executable::CommandLine, node_command::NodeCommand, supervision::Exit};
+use crate::{host::executable::CommandLine, launch::node_command::NodeCommand, supervision::Exit};
 
 /// The least pause between two attempts. It grows with the uptime, because each starts a process.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -4,11 +4,13 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use harness::{RequestId, Spec, Violation, workload::Requests};
 
-use super::shell::Shell;
-use crate::{
+use super::{
     driver::{Answer, Answers},
-    executable::CommandLine,
-    node_command::NodeCommand,
+    shell::Shell,
+};
+use crate::{
+    host::executable::CommandLine,
+    launch::node_command::NodeCommand,
     operations::NamedWorkload,
     protocol::{Decoded, Tool},
     supervision::Exit,

@@ -14,7 +14,7 @@ use super::{
     kernel::{
         file::pipe::Pipe,
         state::Kernel,
-        task::{process::INIT_ID, scheduler::QUANTUM_NS},
+        threads::{process::INIT_ID, scheduler::QUANTUM_NS},
     },
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
@@ -46,7 +46,7 @@ impl Supervisor {
 
         let mut pipes = None;
         if let Some(program) = &launch.program {
-            kernel.tasks.add_first_process(Tracee::launch(&kernel.session, TABLE.filter())?);
+            kernel.threads.add_first_process(Tracee::launch(&kernel.session, TABLE.filter())?);
             load_program(&mut kernel, program)
                 .map_err(|error| Violation::new(CONFIGURATION, error))?;
             pipes = open_standard_streams(&mut kernel, launch)
@@ -62,13 +62,13 @@ impl Supervisor {
         input: Vec<u8>,
     ) -> Result<Rc<RefCell<Capture>>, String> {
         let kernel = &mut self.kernel;
-        if !kernel.tasks.has_capacity(CloneFlags::empty()) {
+        if !kernel.threads.has_capacity(CloneFlags::empty()) {
             return Err("the node has too many processes or threads".into());
         }
 
         let tracee =
             Tracee::launch(&kernel.session, TABLE.filter()).map_err(|violation| violation.what)?;
-        let process = kernel.tasks.add_command(tracee);
+        let process = kernel.threads.add_command(tracee);
         load_program(kernel, command)?;
 
         let capture = Rc::new(RefCell::new(Capture { process, ..Capture::default() }));
@@ -76,13 +76,13 @@ impl Supervisor {
         kernel.recorder.watch_command(process, capture.clone());
 
         // A short command could end within one step. Those that start together must overlap.
-        kernel.tasks.delay(&mut kernel.clock, QUANTUM_NS);
+        kernel.threads.delay(&mut kernel.clock, QUANTUM_NS);
         Ok(capture)
     }
 
     /// Kills the first process of a command, and all its descendants.
     pub(crate) fn kill_command(&mut self, process: Id) {
-        for id in self.kernel.tasks.processes_of(Some(process)) {
+        for id in self.kernel.threads.processes_of(Some(process)) {
             self.kernel.signal_process(id, SignalInfo::new(SIGKILL, SI_USER, INIT_ID));
         }
     }
@@ -96,7 +96,7 @@ impl Supervisor {
 
         // The network may have changed any socket.
         kernel.network.distribute();
-        kernel.tasks.notify();
+        kernel.threads.notify();
 
         let deadline = loop {
             if kernel.clock.is_deadline_due() {
@@ -109,7 +109,7 @@ impl Supervisor {
             }
 
             // If all threads wait, the node sleeps until the earliest timer or timeout.
-            if !kernel.tasks.schedule() {
+            if !kernel.threads.schedule() {
                 kernel.expire();
                 break kernel.clock.next_deadline();
             }
@@ -119,7 +119,11 @@ impl Supervisor {
                 break Some(kernel.clock.now());
             }
 
-            if kernel.tasks.thread().is_calling() { TABLE.attempt(kernel) } else { kernel.resume() }
+            if kernel.threads.thread().is_calling() {
+                TABLE.attempt(kernel)
+            } else {
+                kernel.resume()
+            }
         };
 
         kernel.recorder.end_step(deadline.map(Duration::from_nanos))
@@ -144,13 +148,13 @@ impl Supervisor {
 
     /// Sets whether single threads are delayed at times.
     pub(crate) fn stall_threads(&mut self, is_on: bool) {
-        self.kernel.tasks.stalls.is_on = is_on;
+        self.kernel.threads.stalls.is_on = is_on;
     }
 
     /// Sends SIGTERM to the first process, or to all if that has detached them.
     pub(crate) fn terminate(&mut self) {
-        let all = self.kernel.tasks.processes_of(None);
-        let first = self.kernel.tasks.first_id();
+        let all = self.kernel.threads.processes_of(None);
+        let first = self.kernel.threads.first_id();
         let targets = if all.contains(&first) { vec![first] } else { all };
         for id in targets {
             self.kernel.signal_process(id, SignalInfo::new(SIGTERM, SI_USER, INIT_ID));
@@ -159,7 +163,7 @@ impl Supervisor {
 
     /// Does what the kernel does with the mappings of a process that has ended.
     pub(crate) fn flush_mappings(&mut self) {
-        for process in self.kernel.tasks.process_ids() {
+        for process in self.kernel.threads.process_ids() {
             self.kernel.abandon_shared_mutexes(process);
         }
         self.kernel.page_cache.flush_all();

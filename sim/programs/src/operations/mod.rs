@@ -16,6 +16,7 @@ mod set;
 mod transactions;
 mod unique_ids;
 pub(crate) mod values;
+pub(crate) mod vocabulary;
 
 pub use harness::{
     specs::{Counter, Register},

@@ -1,5 +1,6 @@
 //! The builder of a role whose nodes run a program.
 
+mod pcap;
 mod roles;
 
 use std::{
@@ -16,12 +17,15 @@ use harness::{
 use serde::Deserialize;
 
 use crate::{
-    executable::CommandLine,
-    instance::Instance,
-    program_log::OVERLAP_BYTES,
-    recipe::{Contents, Readiness, Recipe},
-    snapshot::Snapshot,
-    task::{Action, Check, Definition, test_commands},
+    host::{directory_copy::DirectoryCopy, executable::CommandLine},
+    instance::{
+        Instance,
+        task::{Action, Check, Definition, test_commands},
+    },
+    launch::{
+        program_log::OVERLAP_BYTES,
+        recipe::{Contents, Readiness, Recipe},
+    },
 };
 
 /// The node type of a role that runs a program, and serves the requests of `S`.
@@ -33,7 +37,7 @@ pub type ProgramNode<S = ()> = Hosted<Instance<S>>;
 /// that behave as ext4 does, and 300 runs in at most 150 seconds for shrinking.
 pub fn cluster() -> Sim<Roles> {
     Sim::cluster()
-        .capture_format(crate::pcap::encode)
+        .capture_format(pcap::encode)
         .seeds(20)
         .aimed_runs(1)
         .clients(3)
@@ -144,11 +148,9 @@ impl Program {
 
     /// Copies a directory of the host, of at most 3,000 entries and 128 MiB, to a path in each node's directory.
     pub fn directory(self, path: impl Into<String>, source: impl AsRef<Path>) -> Self {
-        match Snapshot::read(source.as_ref(), &[]) {
-            Ok(snapshot) => self.with_file(
-                path.into().trim_end_matches('/'),
-                Contents::Directory(Arc::new(snapshot)),
-            ),
+        match DirectoryCopy::read(source.as_ref(), &[]) {
+            Ok(copy) => self
+                .with_file(path.into().trim_end_matches('/'), Contents::Directory(Arc::new(copy))),
             Err(error) => self.with_mistake(error),
         }
     }

@@ -10,17 +10,11 @@ use harness::{
 
 use super::{Program, ProgramNode, Restart};
 use crate::{
-    assertions::Catalog,
-    driver::Route,
-    executable::Executable,
-    instance::{Entrance, RoleProgram},
-    operations::NamedWorkload,
+    host::executable::Executable,
+    instance::{Entrance, RoleProgram, driver::Route, task::TaskBody},
+    launch::{assertions::Catalog, recipe::Readiness, setup::Disks, target::UNSUPPORTED},
+    operations::{NamedWorkload, vocabulary::JsonVocabulary},
     protocol::{Protocol, Tool},
-    recipe::Readiness,
-    setup::Disks,
-    target::UNSUPPORTED,
-    task::TaskBody,
-    vocabulary::JsonVocabulary,
 };
 
 /// The maximum number of a role's set-up steps, and that of its actions, checks and test commands.

@@ -13,8 +13,8 @@ use super::{
     template::{Template, TemplateError, parse_each},
 };
 use crate::{
+    launch::placeholders::literal,
     operations::{Call, NamedWorkload, Signature},
-    placeholders::literal,
     text::excerpt,
 };
 

@@ -11,9 +11,9 @@ use super::{
     template::{Template, TemplateError, parse_each},
 };
 use crate::{
-    executable::CommandLine,
+    host::executable::CommandLine,
+    launch::placeholders::literal,
     operations::{NamedWorkload, Signature},
-    placeholders::literal,
     supervision::Exit,
     text::excerpt,
 };

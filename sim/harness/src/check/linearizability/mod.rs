@@ -86,7 +86,7 @@ pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
     check_within(&S::default(), history, Limits::of_steps(budget), &words)
 }
 
-/// Like [`check`], with the options that a recorded history needs. It may change in any release.
+/// Like [`check`], with the options that a recorded history needs.
 #[doc(hidden)]
 pub fn check_within<S: Spec>(
     initial: &S,

@@ -62,7 +62,7 @@ impl Nemesis<'_> {
             PlannedKind::StalledFsync(node),
             PlannedKind::Fragmentation(node),
         ];
-        if self.power_nodes.contains(&node) {
+        if self.crashable_servers.contains(&node) {
             kinds.push(
                 FaultKind::CrashPoint {
                     node,

@@ -7,6 +7,8 @@
 mod disturbances;
 mod load;
 mod nemesis;
+mod power_limit;
+mod rehearsal;
 mod rounds;
 mod shape;
 mod sites;
@@ -17,13 +19,14 @@ use self::{
     shape::{Shape, Theme},
 };
 use super::{
-    faults::add_node_faults,
+    faults::add_conditions,
+    role_site::RoleSite,
     settings::{SYNC_US, Settings, aimed_seed},
 };
 use crate::{
-    explore::swarm::pick,
-    input::plan::PlannedKind,
-    node::{checks::Checks, role_site::RoleSite, scenario::Plan},
+    explore::swarm::{self, pick},
+    input::{fault_table::FaultType, network::Network, plan::PlannedKind},
+    node::{checks::Checks, scenario::Plan},
     record::tally::Tally,
     util::random::Random,
 };
@@ -42,6 +45,9 @@ const COARSE_SHARE: f64 = 0.85;
 
 /// The number of consecutive seeds whose runs share a boot.
 const FAMILY_SEEDS: u64 = 16;
+
+/// The tick of a kernel with 250 Hz. Some runtimes poll with far shorter sleeps, which can be a third of all their calls.
+const COARSE_SLEEP_US: u64 = 4_000;
 
 fn is_coarse(seed: u64) -> bool {
     Random::new(seed, "timers").random_bool(COARSE_SHARE)
@@ -66,11 +72,12 @@ impl Settings {
         let shape = Shape::draw(self, seed, is_aimed, &layout, random);
         let sized =
             Self { load_ms: shape.load_us() / 1_000, operations: shape.requests, ..self.clone() };
-        let mut plan = Plan::from(sized.scenario(run_seed, checks));
-        self.calm_the_platform(&mut plan, shape.theme, random);
+        let network = self.fast_network(run_seed, shape.theme, random);
+        let mut plan = Plan::from(sized.load(run_seed, cluster.clone(), network));
+        self.draw_disks_and_timers(&mut plan, shape.theme, random);
         plan.cluster.boot_seed = self.shares_boot(&plan).then_some(seed - seed % FAMILY_SEEDS);
         self.pace_load(&mut plan, &shape, random);
-        self.add_conditions(&mut plan, is_aimed, random);
+        self.add_shared_faults(&mut plan, is_aimed, random);
 
         let mut nemesis = Nemesis::new(self, &layout, &shape, Random::new(run_seed, "nemesis"));
         nemesis.add_rounds();
@@ -82,9 +89,17 @@ impl Settings {
             nemesis.add_site_faults(&learned.chain(self.steering.sites.iter().copied()).collect());
         }
 
-        // In this order, shrinking removes entire rounds first.
+        // The generators may propose any fault. The test's limits apply here, once.
         plan.extension.faults.extend(nemesis.faults);
-        plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        if let Some(max_nodes) = self.steering.power_failure_nodes {
+            power_limit::enforce(&mut plan, max_nodes);
+        }
+        plan.extension.faults.retain(|fault| match &fault.kind {
+            PlannedKind::AtSite(fault) if !self.allows(fault.effect.into()) => false,
+            kind => self.allows(kind.fault_type()),
+        });
+
+        // In this order, shrinking removes entire rounds first.
         plan.extension.faults.sort_by_key(|fault| fault.at_us);
         load::avoid_outages(&mut plan, random);
         self.with_platform(plan)
@@ -96,8 +111,8 @@ impl Settings {
         has_only_programs && !self.is_fault_free && is_coarse(plan.seed)
     }
 
-    /// Gives the plan a fast network with at most a little loss, and fast disks.
-    fn calm_the_platform(&self, plan: &mut Plan, theme: Theme, random: &mut Random) {
+    /// Draws a network of equal links, with at most a little loss.
+    fn fast_network(&self, seed: u64, theme: Theme, random: &mut Random) -> Network {
         let is_lossy = random.random_bool(LOSSY_SHARE);
         let max_latency_us = match theme {
             Theme::Overlap => 500,
@@ -108,15 +123,17 @@ impl Settings {
                 pick(&[500, 500, 5_000, 20_000], random)
             }
         };
-        let usual = &mut plan.network.usual;
+
+        let mut usual = swarm::link(&mut Random::new(seed, "links"));
+        self.restrict_link(&mut usual);
         usual.latency_us = (self.max_latency_us.min(100), self.max_latency_us.min(max_latency_us));
         usual.loss = if is_lossy { usual.loss.min(MAX_LOSS) } else { 0 };
         usual.reorder *= u32::from(is_lossy);
         usual.duplicate *= u32::from(is_lossy);
+        Network { usual, links: Vec::new(), schedule: None }
+    }
 
-        plan.network.links.clear();
-        plan.faults.clear();
-
+    fn draw_disks_and_timers(&self, plan: &mut Plan, theme: Theme, random: &mut Random) {
         // With the slower disks, a reply can overtake its fsync.
         plan.cluster.sync_us = match theme {
             Theme::Sites => SYNC_US[1],
@@ -131,26 +148,26 @@ impl Settings {
         }
     }
 
+    /// Returns the least length of a sleep in a run with coarse timers. A late wake-up is a short pause.
+    fn coarse_sleep_us(&self) -> u64 {
+        if self.is_fault_free || !self.allows(FaultType::Pause) { 0 } else { COARSE_SLEEP_US }
+    }
+
     /// Adds the faults and the final requests that programs share with other kinds of node.
-    fn add_conditions(&self, plan: &mut Plan, is_aimed: bool, random: &mut Random) {
+    fn add_shared_faults(&self, plan: &mut Plan, is_aimed: bool, random: &mut Random) {
         let checks = plan.cluster.checks.clone();
         if is_aimed {
             plan.cluster.final_writes_above = Some(plan.operations.len() as u32);
             if checks.tolerated > 0 {
                 self.keep_nodes_cut_off(plan, random);
-                plan.extension.cut_off_is_down &= self.steering.power_failure_nodes.is_none();
             }
 
-            add_node_faults(plan, &checks);
-            let is_of_rust = |kind: &PlannedKind| {
-                matches!(kind, PlannedKind::TornLog(_) | PlannedKind::TaskReordering(_))
-            };
-            plan.extension.faults.retain(|fault| is_of_rust(&fault.kind));
+            // These apply to the services beside the programs, if there are any.
+            let of_services = [FaultType::TornLog, FaultType::TaskReordering].into_iter();
+            add_conditions(plan, of_services.filter(|fault| checks.may_get(*fault)));
         }
 
-        let layout = plan.cluster.layout();
-        let mut nodes = layout.tested_roles().concat();
-        nodes.retain(|node| layout.may_crash(*node));
+        let nodes = plan.cluster.layout().crashable_servers();
         if !nodes.is_empty() {
             self.add_optional_faults(plan, &nodes);
         }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::shape::Shape;
 use crate::{
     explore::swarm::pick,
-    generate::settings::Settings,
+    generate::{settings::Settings, steering::Outage},
     input::{
         fault::FaultKind,
         fault_table::FaultType,
@@ -26,8 +26,7 @@ pub(super) struct Nemesis<'a> {
     pub(super) random: Random,
     /// The nodes of each role under test.
     pub(super) roles: Vec<Vec<NodeId>>,
-    /// The nodes that may lose power in this run.
-    pub(super) power_nodes: Vec<NodeId>,
+    pub(super) crashable_servers: Vec<NodeId>,
     pub(super) faults: Vec<PlannedFault>,
 }
 
@@ -36,17 +35,11 @@ impl<'a> Nemesis<'a> {
         settings: &'a Settings,
         layout: &'a Layout<'a>,
         shape: &'a Shape,
-        mut random: Random,
+        random: Random,
     ) -> Self {
         let roles = layout.tested_roles();
-        let mut power_nodes = roles.concat();
-        power_nodes.retain(|node| layout.may_crash(*node));
-
-        let limit = settings.steering.power_failure_nodes.unwrap_or(u32::MAX) as usize;
-        while power_nodes.len() > limit {
-            power_nodes.remove(random.random_range(0..power_nodes.len()));
-        }
-        Self { settings, layout, shape, random, roles, power_nodes, faults: Vec::new() }
+        let crashable_servers = layout.crashable_servers();
+        Self { settings, layout, shape, random, roles, crashable_servers, faults: Vec::new() }
     }
 
     pub(super) fn add(&mut self, at_us: u64, for_us: u64, kind: impl Into<PlannedKind>) {
@@ -68,16 +61,20 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Draws one of some faults that a node may get, by their weights.
-    pub(super) fn draw_fault(&mut self, faults: &[FaultType], node: NodeId) -> Option<FaultType> {
+    pub(super) fn draw_fault<T: Copy + Into<FaultType>>(
+        &mut self,
+        choices: &[T],
+        node: NodeId,
+    ) -> Option<T> {
         let mut lots = Vec::new();
-        for &fault in faults {
+        for &choice in choices {
+            let fault = choice.into();
             let applies = match fault {
-                FaultType::Crash => self.power_nodes.contains(&node),
+                FaultType::Crash => self.crashable_servers.contains(&node),
                 FaultType::CrashAll => {
                     // For a lone server it is an ordinary crash.
-                    let is_distinct = self.power_nodes.len() > 1;
-                    self.settings.steering.power_failure_nodes.is_none()
-                        && self.layout.may_crash(node)
+                    let is_distinct = self.crashable_servers.len() > 1;
+                    self.layout.may_crash(node)
                         && (is_distinct || self.settings.allows(FaultType::Crash))
                 }
                 FaultType::ProcessCrash | FaultType::GracefulStop => self.layout.may_crash(node),
@@ -85,10 +82,8 @@ impl<'a> Nemesis<'a> {
                 _ => true,
             };
             if applies && self.settings.allows(fault) {
-                lots.extend(std::iter::repeat_n(
-                    fault,
-                    self.settings.steering.weight(fault) as usize,
-                ));
+                let weight = self.settings.steering.weight(fault);
+                lots.extend(std::iter::repeat_n(choice, weight as usize));
             }
         }
         (!lots.is_empty()).then(|| pick(&lots, &mut self.random))
@@ -97,27 +92,27 @@ impl<'a> Nemesis<'a> {
     /// Takes nodes out of service in one of the ways that [`draw_fault`](Self::draw_fault) has allowed.
     pub(super) fn add_outage(
         &mut self,
-        fault: FaultType,
+        outage: Outage,
         mut nodes: Vec<NodeId>,
         at_us: u64,
         for_us: u64,
     ) {
-        match fault {
-            FaultType::Crash => self.add(at_us, for_us, FaultKind::Crash(nodes)),
-            FaultType::ProcessCrash => self.add(at_us, for_us, PlannedKind::Kill(nodes)),
-            FaultType::Partition => {
+        match outage {
+            Outage::PowerFailure => self.add(at_us, for_us, FaultKind::Crash(nodes)),
+            Outage::Kill => self.add(at_us, for_us, PlannedKind::Kill(nodes)),
+            Outage::Partition => {
                 // A deposed leader does harm only if some clients still reach it.
                 let mut clients = self.layout.clients();
                 clients.retain(|client| !nodes.contains(client) && self.random.random_bool(0.3));
                 nodes.extend(clients);
                 self.add(at_us, for_us, FaultKind::Partition(nodes));
             }
-            FaultType::GracefulStop => {
+            Outage::GracefulStop => {
                 for node in nodes {
                     self.add(at_us, 0, PlannedKind::GracefulStop(node));
                 }
             }
-            _ => {
+            Outage::Pause => {
                 for node in nodes {
                     self.add(at_us, for_us, FaultKind::Pause(node));
                 }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     explore::swarm::pick,
+    generate::steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
     input::{
         fault_table::FaultType,
         plan::{PlannedFault, PlannedKind},
@@ -17,21 +18,13 @@ use crate::{
     platform::topology::NodeId,
 };
 
-const LASTING: [FaultType; 5] = [
-    FaultType::Crash,
-    FaultType::ProcessCrash,
-    FaultType::Partition,
-    FaultType::Partition,
-    FaultType::Pause,
-];
+const LASTING: [Outage; 5] = [PowerFailure, Kill, Partition, Partition, Pause];
+
+const ANY_CRASH: [Outage; 2] = [PowerFailure, Kill];
+const ANY_RESTART: [Outage; 3] = [PowerFailure, Kill, GracefulStop];
 
 /// The ways in which the nodes of a run restart. Each run takes one list, because power failures hide what only kills show.
-const RESTARTS: [&[FaultType]; 4] = [
-    &[FaultType::Crash],
-    &[FaultType::Crash, FaultType::ProcessCrash],
-    &[FaultType::ProcessCrash],
-    &[FaultType::Crash, FaultType::ProcessCrash, FaultType::GracefulStop],
-];
+const RESTARTS: [&[Outage]; 4] = [&[PowerFailure], &ANY_CRASH, &[Kill], &ANY_RESTART];
 
 /// The chances that a round has a lasting outage of a replica, and that of a node without which no request may succeed.
 const REPLICA_OUTAGE_SHARE: f64 = 0.8;
@@ -56,7 +49,7 @@ impl Nemesis<'_> {
         let restarts = if self.settings.steering.weights.is_empty() {
             pick(&RESTARTS, &mut self.random)
         } else {
-            RESTARTS[3]
+            &ANY_RESTART
         };
 
         let mut out = Vec::new();
@@ -93,14 +86,14 @@ impl Nemesis<'_> {
 
             // A restart of all lets the node become the leader.
             let nodes = pick(&[vec![node], self.roles.concat()], &mut self.random);
-            self.restart(nodes, &[FaultType::ProcessCrash], fault.at_us);
+            self.restart(nodes, &[Kill], fault.at_us);
         }
 
         // A restart is costly and a flip is not, so each gets some more.
         let Some(node) = failing else { return };
         for fault in self.faults.clone() {
-            if RESTARTS[3].contains(&fault.kind.fault_type()) && fault.kind.nodes().contains(&node)
-            {
+            let is_restart = ANY_RESTART.map(FaultType::from).contains(&fault.kind.fault_type());
+            if is_restart && fault.kind.nodes().contains(&node) {
                 for _ in 0..self.random.random_range(0..=MAX_FURTHER_FLIPS) {
                     self.add(fault.at_us, 0, PlannedKind::Corruption(node));
                 }
@@ -113,7 +106,7 @@ impl Nemesis<'_> {
         &mut self,
         round: &Range<u64>,
         returning: &[NodeId],
-        restarts: &[FaultType],
+        restarts: &[Outage],
     ) -> Vec<NodeId> {
         let out = self.add_lasting_outage(round, returning, false);
 
@@ -159,23 +152,18 @@ impl Nemesis<'_> {
             nodes.remove(self.random.random_range(0..nodes.len()));
         }
 
-        let Some(fault) = self.draw_fault(&LASTING, nodes[0]) else { return Vec::new() };
-        nodes.retain(|node| fault != FaultType::Crash || self.power_nodes.contains(node));
+        let Some(outage) = self.draw_fault(&LASTING, nodes[0]) else { return Vec::new() };
         let for_us = self.draw_length(round.end - round.start);
-        self.add_outage(fault, nodes.clone(), round.start, for_us);
+        self.add_outage(outage, nodes.clone(), round.start, for_us);
         nodes
     }
 
-    /// Restarts nodes at once. Those that cannot have the drawn fault are killed.
-    fn restart(&mut self, mut nodes: Vec<NodeId>, restarts: &[FaultType], at_us: u64) {
+    /// Restarts nodes at once.
+    fn restart(&mut self, mut nodes: Vec<NodeId>, restarts: &[Outage], at_us: u64) {
         nodes.retain(|node| self.layout.may_crash(*node));
-        let Some(&first) =
-            nodes.iter().find(|node| self.power_nodes.contains(node)).or(nodes.first())
-        else {
-            return;
-        };
-        let Some(fault) =
-            self.draw_fault(restarts, first).or_else(|| self.draw_fault(RESTARTS[1], first))
+        let Some(&first) = nodes.first() else { return };
+        let Some(outage) =
+            self.draw_fault(restarts, first).or_else(|| self.draw_fault(&ANY_CRASH, first))
         else {
             return;
         };
@@ -186,13 +174,7 @@ impl Nemesis<'_> {
         }
 
         let for_us = self.random.random_range(RESTART_US);
-        let (drawn, killed): (Vec<_>, Vec<_>) = nodes
-            .into_iter()
-            .partition(|node| fault != FaultType::Crash || self.power_nodes.contains(node));
-        self.add_outage(fault, drawn, at_us, for_us);
-        if !killed.is_empty() {
-            self.add_outage(FaultType::ProcessCrash, killed, at_us, for_us);
-        }
+        self.add_outage(outage, nodes, at_us, for_us);
     }
 
     fn add_client_outage(&mut self, round: &Range<u64>) {
@@ -202,12 +184,10 @@ impl Nemesis<'_> {
         }
 
         let client = pick(&clients, &mut self.random);
-        if let Some(fault) = self
-            .draw_fault(&[FaultType::Pause, FaultType::Partition, FaultType::ProcessCrash], client)
-        {
+        if let Some(outage) = self.draw_fault(&[Pause, Partition, Kill], client) {
             let at_us = self.random.random_range(round.clone());
             let for_us = self.draw_length(self.shape.round_us);
-            self.add_outage(fault, vec![client], at_us, for_us);
+            self.add_outage(outage, vec![client], at_us, for_us);
         }
     }
 

@@ -5,14 +5,16 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
+use strum::VariantArray as _;
+
 use super::nemesis::{Nemesis, RESTART_US};
 use crate::{
     explore::swarm::pick,
+    generate::role_site::RoleSite,
     input::{
         fault_table::FaultType,
         plan::{CodeSite, PlannedKind, SiteEffect, SiteFault},
     },
-    node::role_site::RoleSite,
 };
 
 /// The number of outages that wait for a site in each round. Many sites are never reached.
@@ -21,17 +23,26 @@ const OUTAGES_PER_ROUND: usize = 2;
 /// The number of messages that are lost on the links between roles in each round. That costs no restart.
 const LOSSES_PER_ROUND: usize = 2;
 
-const CRASHES: [FaultType; 3] = [FaultType::Crash, FaultType::Crash, FaultType::ProcessCrash];
-const AFTER_REPLY: [FaultType; 4] =
-    [FaultType::Crash, FaultType::CrashAll, FaultType::CrashAll, FaultType::Partition];
-const ANY_OUTAGE: [FaultType; 6] = [
-    FaultType::Crash,
-    FaultType::Crash,
-    FaultType::CrashAll,
-    FaultType::ProcessCrash,
-    FaultType::Pause,
-    FaultType::Partition,
-];
+/// The share of the crashes of one node after which it stays down for a round, and does not restart at once.
+const LASTING_SHARE: f64 = 0.2;
+
+/// Returns the odds of an effect among the outages at a site. Only a crash can come between two file operations.
+fn odds(effect: SiteEffect, site: CodeSite) -> usize {
+    let [at_file, at_reply, elsewhere] = match effect {
+        SiteEffect::PowerFailure => [2, 1, 2],
+        SiteEffect::PowerFailureOfAll => [0, 2, 1],
+        SiteEffect::Kill => [1, 0, 1],
+        SiteEffect::Pause => [0, 0, 1],
+        SiteEffect::Isolation => [0, 1, 1],
+        // It is no outage, and has lots of its own.
+        SiteEffect::LostMessage => [0, 0, 0],
+    };
+    match site {
+        CodeSite::File(_) => at_file,
+        CodeSite::Reply => at_reply,
+        CodeSite::Send(_) | CodeSite::Ack | CodeSite::Log(_) => elsewhere,
+    }
+}
 
 impl Nemesis<'_> {
     pub(super) fn add_site_faults(&mut self, sites: &BTreeSet<RoleSite>) {
@@ -85,22 +96,15 @@ impl Nemesis<'_> {
 
     fn add_site_outage(&mut self, site: RoleSite, round: &Range<u64>) {
         let node = self.random.random_range(self.layout.topology.initial(site.role));
-        let faults = match site.site {
-            CodeSite::File(_) => &CRASHES[..],
-            CodeSite::Reply => &AFTER_REPLY,
-            CodeSite::Send(_) | CodeSite::Ack | CodeSite::Log(_) => &ANY_OUTAGE,
-        };
-        let effect = match self.draw_fault(faults, node) {
-            Some(FaultType::Crash) => SiteEffect::PowerFailure,
-            Some(FaultType::CrashAll) => SiteEffect::PowerFailureOfAll,
-            Some(FaultType::ProcessCrash) => SiteEffect::Kill,
-            Some(FaultType::Partition) => SiteEffect::Isolation,
-            Some(_) => SiteEffect::Pause,
-            None => return,
-        };
+        let lots = |&effect| std::iter::repeat_n(effect, odds(effect, site.site));
+        let effects: Vec<_> = SiteEffect::VARIANTS.iter().flat_map(lots).collect();
+        let Some(effect) = self.draw_fault(&effects, node) else { return };
 
-        let is_lasting = matches!(effect, SiteEffect::Isolation | SiteEffect::Pause)
-            || effect != SiteEffect::PowerFailureOfAll && self.random.random_bool(0.2);
+        let is_lasting = match effect {
+            SiteEffect::Isolation | SiteEffect::Pause => true,
+            SiteEffect::PowerFailure | SiteEffect::Kill => self.random.random_bool(LASTING_SHARE),
+            SiteEffect::PowerFailureOfAll | SiteEffect::LostMessage => false,
+        };
         let effect_us = if is_lasting {
             self.draw_length(self.shape.round_us)
         } else {
@@ -117,9 +121,7 @@ impl Nemesis<'_> {
         effect_us: u64,
         round: &Range<u64>,
     ) {
-        let mut nodes = Vec::from_iter(self.layout.topology.initial(role));
-        nodes.retain(|node| effect != SiteEffect::PowerFailure || self.power_nodes.contains(node));
-
+        let nodes = self.layout.topology.initial(role).collect();
         let at_us = self.random.random_range(round.clone());
         self.add(
             at_us,

@@ -6,6 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::input::fault_table::FaultType;
+
 /// A place in a program's code, known by a hash of what the program does there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum CodeSite {
@@ -33,7 +35,8 @@ impl fmt::Display for CodeSite {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The effect of a fault at a site. Seeds draw the variants in this order, so a new one goes last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::VariantArray)]
 pub(crate) enum SiteEffect {
     PowerFailure,
     PowerFailureOfAll,
@@ -42,6 +45,20 @@ pub(crate) enum SiteEffect {
     Isolation,
     /// The message never arrives, and both ends of its link are reset.
     LostMessage,
+}
+
+/// The type of fault whose name turns the effect off, and whose weight it has.
+impl From<SiteEffect> for FaultType {
+    fn from(effect: SiteEffect) -> Self {
+        match effect {
+            SiteEffect::PowerFailure => Self::Crash,
+            SiteEffect::PowerFailureOfAll => Self::CrashAll,
+            SiteEffect::Kill => Self::ProcessCrash,
+            SiteEffect::Pause => Self::Pause,
+            SiteEffect::Isolation => Self::Partition,
+            SiteEffect::LostMessage => Self::StreamReset,
+        }
+    }
 }
 
 /// A fault that hits the first of some nodes to reach a place in its code.

@@ -77,6 +77,18 @@ pub struct Scenario<C, A, W> {
     pub converge_within_ms: u64,
 }
 
+/// The way in which a story presents a run.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StoryStyle {
+    /// Every event that concerns the violation, with messages in the words of their nodes.
+    #[default]
+    Events,
+    /// The likely causes among far more events, with packets as text, and one line for each power failure.
+    Causes,
+}
+
 /// A cluster configuration.
 pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
     /// Returns the number of initial nodes: n1, n2, …
@@ -138,6 +150,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
     #[doc(hidden)]
     fn has_programs(&self) -> bool {
         false
+    }
+
+    /// Returns the style of the stories and reports.
+    #[doc(hidden)]
+    fn story_style(&self) -> StoryStyle {
+        if self.has_programs() { StoryStyle::Causes } else { StoryStyle::Events }
     }
 
     /// Returns the names of the nodes in their order, for stories and reports. With an empty list they are n1, n2, …

@@ -8,15 +8,19 @@ use crate::{
     events::annotation::Annotation,
     node::{
         context::{Context, GuestEffects, RequestId},
-        cpu_time::{CpuAccount, Phase},
-        exports::Exports,
-        host_reads::HostReads,
         link::{Command, ProcessLink},
-        prefix_cache::{CacheScope, PrefixCache},
         task::{Instruction, TaskId},
     },
-    platform::topology::NodeId,
-    record::history::Outcome,
+    platform::{
+        exports::Exports,
+        prefix_cache::{CacheScope, PrefixCache},
+        topology::NodeId,
+    },
+    record::{
+        cpu_time::{CpuAccount, Phase},
+        history::Outcome,
+        host_reads::HostReads,
+    },
     util::{random::derive_seed, text::one_line},
 };
 

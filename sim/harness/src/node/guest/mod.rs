@@ -1,4 +1,4 @@
-//! The interface on which the crate `programs` builds its kind of node. It may change in any release.
+//! The interface on which the crate `programs` builds its kind of node.
 //!
 //! A *guest* is code that the harness runs after each event of its machine, and that never waits. Its [`Machine`] offers the same
 //! files, TCP and UDP that a service has, through calls that return at once.
@@ -16,10 +16,6 @@ pub use self::{
 };
 pub use super::{
     checks::own_property,
-    cpu_time::{CpuAccount, Phase},
-    exports::Exports,
-    host_reads::HostReads,
-    prefix_cache::PrefixCache,
     role::ProgramTraits,
     task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
 };
@@ -30,12 +26,18 @@ pub use crate::{
         volume::Volume,
     },
     platform::{
+        exports::Exports,
         fs::path::ROOT,
+        prefix_cache::PrefixCache,
         tcp::{
             capture::{CaptureFormat, CapturedPacket, Endpoint, PacketKind},
             header::IpHeader,
             options::{Keepalive, StreamOptions},
         },
+    },
+    record::{
+        cpu_time::{CpuAccount, Phase},
+        host_reads::HostReads,
     },
 };
 

@@ -22,7 +22,6 @@ use crate::{
         adapter::{Adapter, Timer, running_nodes},
         boxed_spec::{BoxedRequest, BoxedValue},
         checks::{Checks, run_check},
-        cpu_time::Phase,
         layout::Layout,
         link::{Command, Probe, Slot},
         membership::AdminStep,
@@ -32,7 +31,7 @@ use crate::{
         view::Nodes,
     },
     platform::topology::NodeId,
-    record::{history::Outcome, tally::Topic},
+    record::{cpu_time::Phase, history::Outcome, tally::Topic},
     run::{RUNAWAY, Run},
     util::text::one_line,
     verdict::properties::SCRIPT,
@@ -178,7 +177,7 @@ impl<'a> Director<'a> {
                 volume.settle();
             }
         }
-        if self.checks.has_programs() {
+        if self.checks.run_settings().watches_sites {
             world.watch_sites();
         }
     }

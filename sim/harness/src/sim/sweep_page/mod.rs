@@ -48,8 +48,8 @@ impl Simulation {
         }
 
         // A program may list the parent of this directory, which therefore must not change between its runs.
-        let has_directory =
-            self.checks.has_programs() && create_directory(&self.output.scratch()).is_ok();
+        let has_directory = self.checks.run_settings().is_costly
+            && create_directory(&self.output.scratch()).is_ok();
         self.sweep_page =
             chosen.or_else(|| has_directory.then(|| self.output.scratch().join(DEFAULT_NAME)));
         let _ = self.sweep_page.as_ref().map(fs::remove_file);
@@ -75,7 +75,7 @@ impl Simulation {
 
         if summary.swept.seeds > 0 {
             let sample = runner.sample_report.get_or_init(|| {
-                let plan = self.settings.plan(0, 0, &self.checks);
+                let plan = self.policy().plan(0, 0);
                 timeline::html::<Adapter>(&plan, &runner.run(plan.clone(), Some(0), true))
             });
             body += &element("h2", "A sample run");

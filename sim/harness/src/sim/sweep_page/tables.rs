@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::{
+    check::known_failure::KNOWN_FAILURE,
     explore::sweep::SweepResult,
+    generate::role_site::RoleSite,
     input::{fault_table::FaultType, plan::CodeSite},
-    node::{checks::Checks, known_failure::KNOWN_FAILURE, role_site::RoleSite, task::TaskKind},
+    node::{checks::Checks, task::TaskKind},
     record::tally::{Tally, Topic},
     sim::summary::{Summary, is_property},
     util::markup::element,

@@ -23,7 +23,9 @@ use super::{
     story, summary,
 };
 use crate::{
-    input::scenario::Setup as _, interface::system::ScenarioOf, run::Verdict,
+    input::scenario::{Setup as _, StoryStyle},
+    interface::system::ScenarioOf,
+    run::Verdict,
     util::names::with_node_names,
 };
 
@@ -49,10 +51,12 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
     let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
     let names = scenario.cluster.node_names();
 
-    let mut items = if scenario.cluster.has_programs() {
-        dimmed(program_items(scenario, verdict))
-    } else {
-        builder::items(verdict, &mut narrator, &scenario.cluster)
+    let (mut items, logs) = match scenario.cluster.story_style() {
+        StoryStyle::Events => (builder::items(verdict, &mut narrator, &scenario.cluster), None),
+        StoryStyle::Causes => {
+            let items = builder::program_items(verdict, &scenario.cluster);
+            (dimmed(items), Some(logs::logs(&verdict.told)))
+        }
     };
     let omitted = item::truncate(&mut items, MAX_ITEMS);
     for item in &mut items {
@@ -71,18 +75,10 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
     if !names.is_empty() {
         run["names"] = json!(names);
     }
-    if scenario.cluster.has_programs() {
-        run["logs"] = logs::logs(&verdict.told);
+    if let Some(logs) = logs {
+        run["logs"] = logs;
     }
     page(&run)
-}
-
-/// Returns the items of a run of programs, in the order of their starts.
-fn program_items<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> Vec<Item> {
-    let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
-    let mut items = builder::items(verdict, &mut narrator, &scenario.cluster);
-    items.sort_by_key(|item| item.start.order);
-    items
 }
 
 /// Marks the messages and notes that are not likely causes.
@@ -105,7 +101,7 @@ pub(super) fn program_story<S: HasNarrator>(
     width: usize,
 ) -> String {
     let names = scenario.cluster.node_names();
-    let mut items = program_items(scenario, verdict);
+    let mut items = builder::program_items(verdict, &scenario.cluster);
     let weights = causes::weigh(&items);
     for item in &mut items {
         item.name_nodes(&names);
@@ -123,8 +119,9 @@ pub(crate) fn times_before_faults<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
 ) -> Vec<u64> {
-    let faults =
-        program_items(scenario, verdict).into_iter().filter(|item| item.kind == Kind::Fault);
+    let faults = builder::program_items(verdict, &scenario.cluster)
+        .into_iter()
+        .filter(|item| item.kind == Kind::Fault);
     faults.map(|fault| fault.start.at + u64::from(fault.source == Source::CrashPoint)).collect()
 }
 

@@ -10,8 +10,7 @@ use crate::{
         symbols::Symbols,
         syntax::Datum,
     },
-    operations::{NamedWorkload, values},
-    vocabulary::describe_call,
+    operations::{NamedWorkload, values, vocabulary::describe_call},
 };
 
 pub(super) const LINEARIZABILITY: &str = "linearizability";

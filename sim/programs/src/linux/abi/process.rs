@@ -105,7 +105,7 @@ impl Argument for Selection {
 }
 
 impl Rusage {
-    /// Returns the usage of a task with this CPU time, in nanoseconds.
+    /// Returns the usage of a process or a thread with this CPU time, in nanoseconds.
     pub(crate) fn of(cpu_time: u64) -> Self {
         Self { user_time: Timeval::from_nanos(cpu_time), ..Self::new_zeroed() }
     }

@@ -4,9 +4,9 @@
 //!
 //! | Modules | Contents |
 //! | --- | --- |
-//! | `operations` | The methods of `Kernel`, each of which involves several subsystems |
+//! | `routines` | The methods of `Kernel`, each of which involves several subsystems |
 //! | `state` | `Kernel`, which holds one of each subsystem |
-//! | `task` | Threads and processes, their order, and their signals |
+//! | `threads` | Threads and processes, their order, and their signals |
 //! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
 //! | `file` | Open files: one trait, and one type for each kind |
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
@@ -22,10 +22,10 @@ pub(crate) mod fs;
 pub(crate) mod ipc;
 pub(crate) mod memory;
 pub(crate) mod net;
-pub(crate) mod operations;
 mod pending;
 pub(crate) mod readiness;
 mod recorder;
+pub(crate) mod routines;
 pub(crate) mod socket;
 pub(crate) mod state;
-pub(crate) mod task;
+pub(crate) mod threads;

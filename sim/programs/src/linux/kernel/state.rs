@@ -20,7 +20,7 @@ use super::{
     memory::page_cache::PageCache,
     net::stack::NetworkStack,
     recorder::Recorder,
-    task::table::Tasks,
+    threads::table::Threads,
 };
 use crate::{
     linux::{
@@ -65,7 +65,7 @@ impl Remains {
 }
 
 pub(crate) struct Kernel {
-    pub(crate) tasks: Tasks,
+    pub(crate) threads: Threads,
     pub(crate) session: Session,
     pub(crate) clock: Clock,
     /// The least length of a relative sleep, and the tick at which timeouts end, in nanoseconds.
@@ -86,7 +86,7 @@ impl Kernel {
     /// Makes all further random bytes, and the order of threads, follow other seeds.
     pub(crate) fn reseed(&mut self, seed: u64, scheduler_seed: u64) {
         self.entropy = Entropy::new(seed);
-        self.tasks.reseed(scheduler_seed);
+        self.threads.reseed(scheduler_seed);
     }
 
     /// Creates a kernel without a process.
@@ -104,12 +104,12 @@ impl Kernel {
 
         let role = launch.roles.iter().find(|(_, nodes)| nodes.contains(&launch.node));
         let replicas = role.map_or(1, |(_, nodes)| nodes.len() as u64);
-        let mut tasks = Tasks::new(launch.scheduler_seed, first_id, replicas);
+        let mut threads = Threads::new(launch.scheduler_seed, first_id, replicas);
         let network = NetworkStack::new(launch, network, volume.kernel_memory());
         Self {
-            clock: Clock::new(tasks.draw_start_delay(), monotonic + downtime),
+            clock: Clock::new(threads.draw_start_delay(), monotonic + downtime),
             min_sleep: launch.min_sleep.as_nanos() as u64,
-            tasks,
+            threads,
             namespace: Namespace::new(volume, temporary, launch),
             page_cache: PageCache::new(launch.seed, session.clone()),
             session,
@@ -133,8 +133,8 @@ impl Kernel {
     /// Runs an operation of a file, on behalf of the current thread.
     pub(crate) fn with_context<T>(&mut self, operation: impl FnOnce(&mut Context<'_>) -> T) -> T {
         let mut context = Context {
-            process: self.tasks.process_id(),
-            signals: self.tasks.pending(),
+            process: self.threads.process_id(),
+            signals: self.threads.pending(),
             page_cache: &self.page_cache,
             network: &mut self.network,
             entropy: &mut self.entropy,
@@ -144,7 +144,7 @@ impl Kernel {
 
         let result = operation(&mut context);
         if context.wakes_waiters {
-            self.tasks.notify();
+            self.threads.notify();
         }
         result
     }
@@ -158,7 +158,7 @@ impl Drop for Kernel {
         let remains = Remains {
             machine: std::mem::take(&mut self.machine),
             temporary: self.namespace.temporary().clone(),
-            first_id: self.tasks.last_id() + 2,
+            first_id: self.threads.last_id() + 2,
             monotonic: self.clock.read(CLOCK_MONOTONIC),
             stopped_at: self.namespace.data().elapsed(),
         };

@@ -13,7 +13,7 @@ use harness::guest::HostReads;
 use libc::mode_t;
 
 use crate::{
-    executable::locate,
+    host::executable::locate,
     supervision::{Lookup, Lookups},
 };
 

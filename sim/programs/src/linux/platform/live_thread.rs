@@ -1,4 +1,4 @@
-//! The operations on a thread that has a real process.
+//! The control of a thread that has a real process.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     atomics::{Search, find_atomic},
-    image::{Image, prepare_image},
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
+    loaded_program::{LoadedProgram, prepare_program},
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
@@ -76,7 +76,7 @@ impl LiveThread {
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
-    ) -> Result<Image, Errno> {
+    ) -> Result<LoadedProgram, Errno> {
         // The leader makes the call, so that no real id changes.
         if self.thread != self.leader {
             self.begin_real_call(Sysno::exit, &[0]);
@@ -93,7 +93,7 @@ impl LiveThread {
         // The thread has stopped within `execve`, and must leave it before it can make a call for us.
         self.thread.advance();
         self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        prepare_image(self.thread, &self.registers)
+        prepare_program(self.thread, &self.registers)
     }
 
     /// Creates a thread or a process, which continues after this thread's call.

@@ -11,10 +11,10 @@ mod core_file;
 mod cpuid;
 mod file_memory;
 mod host_files;
-mod image;
 mod instructions;
 mod launch;
 mod live_thread;
+mod loaded_program;
 mod processes;
 mod ptrace;
 mod seccomp;
@@ -31,9 +31,9 @@ pub(crate) use self::{
     core_file::{CoreProcess, CoreThread, FatalSignal},
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
-    image::Image,
     launch::REAL_DESCRIPTOR,
     live_thread::Trap,
+    loaded_program::LoadedProgram,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},

@@ -68,48 +68,12 @@ fn step(thread: RealThread) -> Result<Registers, Stop> {
 /// Returns the registers by which the states of a loop are compared. The outermost frame is the least.
 fn state_of(registers: Registers) -> [u64; 18] {
     const ARITHMETIC_FLAGS: u64 = 0x8d5;
-    let Registers {
-        rsp,
-        rip,
-        rax,
-        rbx,
-        rcx,
-        rdx,
-        rsi,
-        rdi,
-        rbp,
-        r8,
-        r9,
-        r10,
-        r11,
-        r12,
-        r13,
-        r14,
-        r15,
-        eflags,
-        ..
-    } = registers;
+    let Registers { rsp, rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, eflags, .. } = registers;
+    let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = registers;
 
-    [
-        !rsp,
-        rip,
-        rax,
-        rbx,
-        rcx,
-        rdx,
-        rsi,
-        rdi,
-        rbp,
-        r8,
-        r9,
-        r10,
-        r11,
-        r12,
-        r13,
-        r14,
-        r15,
-        eflags & ARITHMETIC_FLAGS,
-    ]
+    let frame = !rsp;
+    let flags = eflags & ARITHMETIC_FLAGS;
+    [frame, rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, r8, r9, r10, r11, r12, r13, r14, r15, flags]
 }
 
 /// Returns the writable mappings of a thread's process.

@@ -12,8 +12,8 @@ use super::{
     cache::{Answer, Session},
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
-    image::Image,
     live_thread::{LiveThread, Trap},
+    loaded_program::LoadedProgram,
     processes::Handle,
     ptrace::{NO_CALL, SYSCALL},
     seccomp::Filter,
@@ -97,19 +97,19 @@ impl Tracee {
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
-    ) -> Result<Image, Errno> {
+    ) -> Result<LoadedProgram, Errno> {
         // A launched process has the registers of a shell, which differ between runs.
-        let (image, call) = self.session.ask(
+        let (program, call) = self.session.ask(
             (self.handle, path.to_owned(), arguments, environment),
             |real, (handle, path, arguments, environment)| {
-                let image = real.thread(*handle).execute(path, *arguments, *environment)?;
+                let program = real.thread(*handle).execute(path, *arguments, *environment)?;
                 real.borrowers.remove(&real.threads[handle].leader);
-                Ok::<_, Errno>((image, real.threads[handle].call()))
+                Ok::<_, Errno>((program, real.threads[handle].call()))
             },
         )?;
 
         self.call = call;
-        Ok(image)
+        Ok(program)
     }
 
     pub(crate) fn spawn(

@@ -1,6 +1,6 @@
 //! A vDSO of our own, which reads the simulated clocks without a trap. The kernel's would show the real ones.
 //!
-//! The supervisor publishes the time in the image's page. Each read adds a nanosecond, and after [`MAX_READS`] of them the code
+//! The supervisor publishes the time in the library's page. Each read adds a nanosecond, and after [`MAX_READS`] of them the code
 //! makes the system call, so that a loop which waits for the clock still moves it.
 
 use syscalls::Sysno;
@@ -9,12 +9,12 @@ use zerocopy::{Immutable, IntoBytes};
 use super::ptrace::REGION;
 
 /// The address of the [`Data`].
-pub(super) const DATA: u64 = REGION + IMAGE_BYTES as u64;
+pub(super) const DATA: u64 = REGION + LIBRARY_BYTES as u64;
 pub(super) const CLOCKS: usize = 8;
-const IMAGE_BYTES: usize = 0x800;
+const LIBRARY_BYTES: usize = 0x800;
 const MAX_READS: u8 = 100;
 
-/// The offsets of the parts of the image.
+/// The offsets of the parts of the library.
 const DYNAMIC: u64 = 0x100;
 const HASH_TABLE: u64 = 0x200;
 const SYMBOLS: u64 = 0x240;
@@ -110,11 +110,11 @@ fn functions() -> [(&'static str, Vec<u8>); 3] {
     ]
 }
 
-/// Returns the smallest ELF image in which glibc, musl and Go find the functions.
-pub(super) fn image() -> Vec<u8> {
-    let mut image = vec![0; IMAGE_BYTES];
+/// Returns the smallest ELF library in which glibc, musl and Go find the functions.
+pub(super) fn library() -> Vec<u8> {
+    let mut library = vec![0; LIBRARY_BYTES];
     let mut put =
-        |at: u64, bytes: &[u8]| image[at as usize..][..bytes.len()].copy_from_slice(bytes);
+        |at: u64, bytes: &[u8]| library[at as usize..][..bytes.len()].copy_from_slice(bytes);
 
     // The header of a shared object for x86-64.
     let header = [
@@ -168,5 +168,5 @@ pub(super) fn image() -> Vec<u8> {
         strings.push('\0');
     }
     put(STRINGS, strings.as_bytes());
-    image
+    library
 }

@@ -6,7 +6,7 @@ use syscalls::Sysno;
 
 use super::{row::Row, table::sections};
 use crate::linux::{
-    kernel::{operations::call::Reply, state::Kernel},
+    kernel::{routines::call::Reply, state::Kernel},
     platform::Filter,
     trace::Signature,
 };
@@ -34,8 +34,8 @@ impl Table {
 
     /// Tries the current thread's call, unless a signal comes first.
     pub(crate) fn attempt(&self, kernel: &mut Kernel) {
-        let id = kernel.tasks.thread_id();
-        let call = kernel.tasks.thread().tracee.call();
+        let id = kernel.threads.thread_id();
+        let call = kernel.threads.thread().tracee.call();
         let row = self.0.get(call.number as usize).and_then(Option::as_ref);
         let is_restartable = row.is_none_or(|row| row.is_restartable);
         if kernel.interrupt_call(is_restartable) {
@@ -54,7 +54,7 @@ impl Table {
                 kernel.end_call(id, result, row.is_some_and(|row| row.is_poll(result)))
             }
             Reply::Park(wait) => {
-                kernel.tasks.thread().park(wait);
+                kernel.threads.thread().park(wait);
                 // The call may have unblocked a pending signal.
                 if kernel.progress().wait_mask.is_some() {
                     kernel.interrupt_call(is_restartable);

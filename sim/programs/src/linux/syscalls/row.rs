@@ -6,7 +6,7 @@ use syscalls::Sysno;
 
 use crate::linux::{
     kernel::{
-        operations::call::{OK, Outcome, Reply},
+        routines::call::{OK, Outcome, Reply},
         state::Kernel,
     },
     platform::Exemption,

@@ -89,6 +89,27 @@ pub(super) fn items<S: HasNarrator>(
     narrator: &mut S::Narrator,
     cluster: &S::Setup,
 ) -> Vec<Item> {
+    let mut builder = with_events(verdict, narrator, cluster, Builder::add_event);
+    builder.add_undelivered();
+    builder.finish()
+}
+
+/// Builds the items of a run of programs, in the order of their starts.
+pub(super) fn program_items<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setup) -> Vec<Item> {
+    let mut narrator = S::Narrator::for_cluster(cluster, verdict);
+    let mut items =
+        with_events(verdict, &mut narrator, cluster, Builder::add_program_event).finish();
+    items.sort_by_key(|item| item.start.order);
+    items
+}
+
+/// Returns a builder that has passed each event of a run to `add`.
+fn with_events<'a, S: HasNarrator>(
+    verdict: &'a Verdict<S>,
+    narrator: &'a mut S::Narrator,
+    cluster: &S::Setup,
+    add: fn(&mut Builder<'a, S>, &'a StoryEvent<S>),
+) -> Builder<'a, S> {
     let necessary = verdict.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
         Annotation::Necessary { message } => Some(message),
         _ => None,
@@ -117,23 +138,19 @@ pub(super) fn items<S: HasNarrator>(
 
     for (order, (at, event)) in verdict.told.iter().enumerate() {
         builder.now = EventPosition { order, at: *at };
-        if cluster.has_programs() {
-            builder.add_program_event(event)
-        } else {
-            builder.add_event(event)
-        }
+        add(&mut builder, event);
     }
-
-    // Adding the violation makes it the current event, which the dimming relies on.
-    if !cluster.has_programs() {
-        builder.add_undelivered();
-    }
-    builder.add_violation();
-    builder.dim_surplus_lines();
-    builder.items
+    builder
 }
 
 impl<'a, S: HasNarrator> Builder<'a, S> {
+    fn finish(mut self) -> Vec<Item> {
+        // Adding the violation makes it the current event, which the dimming relies on.
+        self.add_violation();
+        self.dim_surplus_lines();
+        self.items
+    }
+
     fn point(&self, text: &str) -> Point {
         Point { order: self.now.order, at: self.now.at, text: clipped(text) }
     }

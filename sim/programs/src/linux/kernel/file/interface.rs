@@ -1,4 +1,4 @@
-//! The operations that every kind of file has.
+//! The methods that every kind of file has.
 
 use std::any::Any;
 

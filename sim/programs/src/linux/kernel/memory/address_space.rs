@@ -11,7 +11,7 @@ use crate::linux::{
         clock::{Clock, Reading},
         fs::namespace::FileKey,
     },
-    platform::{Image, MappingSource, Tracee},
+    platform::{LoadedProgram, MappingSource, Tracee},
 };
 
 /// The place of the lists that the supervisor builds for `execve`.
@@ -61,7 +61,7 @@ impl SharedRange {
 
 #[derive(Clone, Default)]
 pub(crate) struct AddressSpace {
-    image: Image,
+    program: LoadedProgram,
     shared: Vec<SharedRange>,
     shadow_bytes: u64,
     list_bytes: u64,
@@ -76,20 +76,20 @@ impl AddressSpace {
         Self { published: None, ..self.clone() }
     }
 
-    pub(crate) fn image(&self) -> &Image {
-        &self.image
+    pub(crate) fn program(&self) -> &LoadedProgram {
+        &self.program
     }
 
     /// Notes that a new program has replaced all mappings.
-    pub(crate) fn replace_image(&mut self, image: Image) {
-        self.image = image;
+    pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
+        self.program = program;
         self.shared.clear();
         self.shadow_bytes = 0;
         self.published = None;
     }
 
     pub(crate) fn set_executable(&mut self, path: String) {
-        self.image.executable = path;
+        self.program.executable = path;
     }
 
     /// Returns an address for a list. In the shell that launches a program, the real kernel would choose a random one.

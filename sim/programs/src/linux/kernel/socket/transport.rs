@@ -1,4 +1,4 @@
-//! The operations that every kind of socket has.
+//! The methods that every kind of socket has.
 
 use std::rc::Rc;
 

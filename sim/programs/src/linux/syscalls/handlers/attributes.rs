@@ -13,7 +13,7 @@ use crate::linux::{
     kernel::{
         file::{description::check_offset, sdk_output::SdkOutput},
         fs::{namespace::OwnFile, status::Status},
-        operations::call::{OK, Outcome},
+        routines::call::{OK, Outcome},
         state::Kernel,
     },
 };

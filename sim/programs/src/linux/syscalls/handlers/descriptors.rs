@@ -17,7 +17,7 @@ use crate::linux::{
     abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
     kernel::{
         file::{eventfd::EventFd, pipe::Pipe},
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
     },
 };
@@ -63,12 +63,12 @@ pub(crate) fn close_range(kernel: &mut Kernel, first: u32, last: u32, flags: u32
         return Err(Errno::EINVAL);
     }
 
-    let descriptors = &kernel.tasks.process().descriptors;
+    let descriptors = &kernel.threads.process().descriptors;
     for fd in descriptors.select(|fd, _| (first..=last).contains(&fd.0.unsigned_abs())) {
         if flags & CLOSE_RANGE_CLOEXEC == 0 {
             kernel.close(fd)?;
         } else {
-            kernel.tasks.process().descriptors.set_closes_on_exec(fd, true)?;
+            kernel.threads.process().descriptors.set_closes_on_exec(fd, true)?;
         }
     }
     OK
@@ -91,7 +91,7 @@ pub(crate) fn dup3(kernel: &mut Kernel, fd: Fd, target: Fd, flags: OFlag) -> Out
         return Err(Errno::EINVAL);
     }
     let description = kernel.description(fd)?;
-    if !kernel.tasks.process().limits.allows_descriptor(target) {
+    if !kernel.threads.process().limits.allows_descriptor(target) {
         return Err(Errno::EBADF);
     }
 
@@ -101,7 +101,7 @@ pub(crate) fn dup3(kernel: &mut Kernel, fd: Fd, target: Fd, flags: OFlag) -> Out
 
 pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Variadic) -> Outcome {
     let description = kernel.description(fd)?;
-    let descriptors = &mut kernel.tasks.process().descriptors;
+    let descriptors = &mut kernel.threads.process().descriptors;
 
     match command {
         F_DUPFD | F_DUPFD_CLOEXEC => {
@@ -144,7 +144,7 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
             OK
         }
         FIOCLEX | FIONCLEX => {
-            kernel.tasks.process().descriptors.set_closes_on_exec(fd, request == FIOCLEX).and(OK)
+            kernel.threads.process().descriptors.set_closes_on_exec(fd, request == FIOCLEX).and(OK)
         }
         FIOASYNC => {
             kernel.recorder.report("was refused SIGIO for its descriptors");

@@ -9,9 +9,9 @@ use crate::linux::{
     abi::Fd,
     kernel::{
         fs::namespace::{Mount, OwnFile, OwnPath},
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
 };
 

@@ -11,7 +11,7 @@ use crate::{
         abi::{AccessFlags, AtFlags, Fd, PathPtr, UserPtr, errno_of},
         kernel::{
             fs::namespace::{Location, within},
-            operations::{
+            routines::{
                 call::{Outcome, Reply},
                 paths::LastLink,
             },
@@ -66,7 +66,7 @@ pub(crate) fn execveat(
                 arguments = replace_first_argument(kernel, arguments, &words)?;
             }
             load(kernel, &location, arguments, environment)?;
-            kernel.tasks.thread().attributes.name_after(&path);
+            kernel.threads.thread().attributes.name_after(&path);
             return Ok(Reply::Never);
         }
         words.splice(..0, interpreter_of(&header).ok_or(Errno::ENOEXEC)?);
@@ -127,8 +127,8 @@ fn load(
     environment: UserPtr<PathPtr>,
 ) -> Result<(), Errno> {
     kernel.record_call();
-    kernel.abandon_shared_mutexes(kernel.tasks.process_id());
-    kernel.tasks.become_only_thread();
+    kernel.abandon_shared_mutexes(kernel.threads.process_id());
+    kernel.threads.become_only_thread();
 
     let Location::Own(own) = location else {
         return kernel.execute(&location.absolute(), arguments, environment);
@@ -136,11 +136,11 @@ fn load(
 
     // The real kernel loads a copy, by a path that is the same in every run.
     let memory = kernel.page_cache.copy(&own.open()?).map_err(errno_of)?;
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     let source = MappingSource::File { memory: &memory, is_writable: false };
     process.memory.open_for_mapping(&mut thread.tracee, &source)?;
     kernel.execute(&format!("/proc/self/fd/{REAL_DESCRIPTOR}"), arguments, environment)?;
 
-    kernel.tasks.process().memory.set_executable(location.absolute());
+    kernel.threads.process().memory.set_executable(location.absolute());
     Ok(())
 }

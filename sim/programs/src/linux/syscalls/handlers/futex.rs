@@ -11,9 +11,9 @@ use crate::linux::{
     abi::{RobustList, Timespec, UserPtr, Variadic},
     kernel::{
         clock::TIMER_SLACK_NS,
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::thread::{FutexKey, Wait},
+        threads::thread::{FutexKey, Wait},
     },
 };
 
@@ -65,7 +65,7 @@ pub(crate) fn futex(
 }
 
 fn key_of(kernel: &Kernel, address: u64, operation: c_int) -> FutexKey {
-    let process = kernel.tasks.process_id();
+    let process = kernel.threads.process_id();
     if operation & FUTEX_PRIVATE_FLAG == 0 {
         kernel.shared_futex(process, address)
     } else {
@@ -81,7 +81,7 @@ pub(crate) fn set_robust_list(
     if length != size_of::<RobustList>() {
         return Err(Errno::EINVAL);
     }
-    kernel.tasks.thread().robust_list = list;
+    kernel.threads.thread().robust_list = list;
     OK
 }
 

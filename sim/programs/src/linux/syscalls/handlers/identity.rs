@@ -7,7 +7,7 @@ use zerocopy::FromZeros as _;
 use crate::linux::{
     abi::{Capabilities, Id, USER_ID, UserPtr},
     kernel::{
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
     },
 };
@@ -16,33 +16,33 @@ use crate::linux::{
 const UNCHANGED: u32 = u32::MAX;
 
 pub(crate) fn getpid(kernel: &mut Kernel) -> Outcome {
-    value(kernel.tasks.process_id())
+    value(kernel.threads.process_id())
 }
 
 pub(crate) fn gettid(kernel: &mut Kernel) -> Outcome {
-    value(kernel.tasks.thread_id())
+    value(kernel.threads.thread_id())
 }
 
 pub(crate) fn getppid(kernel: &mut Kernel) -> Outcome {
-    value(kernel.tasks.process().parent())
+    value(kernel.threads.process().parent())
 }
 
 pub(crate) fn getpgrp(kernel: &mut Kernel) -> Outcome {
-    value(kernel.tasks.process().group)
+    value(kernel.threads.process().group)
 }
 
 pub(crate) fn getpgid(kernel: &mut Kernel, id: Id) -> Outcome {
-    let (_, process) = kernel.tasks.named_process(id)?;
+    let (_, process) = kernel.threads.named_process(id)?;
     value(process.group)
 }
 
 pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: pid_t) -> Outcome {
-    let caller = kernel.tasks.process_id();
-    let session = kernel.tasks.process().session;
+    let caller = kernel.threads.process_id();
+    let session = kernel.threads.process().session;
     let group = Id::try_from(group).map_err(|_| Errno::EINVAL)?;
-    let exists = kernel.tasks.processes().any(|it| it.group == group && it.session == session);
+    let exists = kernel.threads.processes().any(|it| it.group == group && it.session == session);
 
-    let (id, process) = kernel.tasks.named_process(id)?;
+    let (id, process) = kernel.threads.named_process(id)?;
     let group = if group == 0 { id } else { group };
     if id != caller && process.parent() != caller {
         return Err(Errno::ESRCH);
@@ -56,24 +56,24 @@ pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: pid_t) -> Outcome {
 }
 
 pub(crate) fn getsid(kernel: &mut Kernel, id: Id) -> Outcome {
-    let (_, process) = kernel.tasks.named_process(id)?;
+    let (_, process) = kernel.threads.named_process(id)?;
     value(process.session)
 }
 
 pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
-    let id = kernel.tasks.process_id();
-    if kernel.tasks.processes().any(|process| process.group == id) {
+    let id = kernel.threads.process_id();
+    if kernel.threads.processes().any(|process| process.group == id) {
         return Err(Errno::EPERM);
     }
 
-    let process = kernel.tasks.process();
+    let process = kernel.threads.process();
     process.group = id;
     process.session = id;
     value(id)
 }
 
 pub(crate) fn umask(kernel: &mut Kernel, mask: mode_t) -> Outcome {
-    value(std::mem::replace(&mut kernel.tasks.process().umask, mask & 0o777))
+    value(std::mem::replace(&mut kernel.threads.process().umask, mask & 0o777))
 }
 
 pub(crate) fn getuid(_: &mut Kernel) -> Outcome {

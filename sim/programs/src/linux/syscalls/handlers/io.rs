@@ -14,13 +14,13 @@ use crate::linux::{
             description::{Description, check_offset},
             interface::{Context, Direction, MAX_CHUNK_BYTES},
         },
-        operations::{
+        routines::{
             call::{Outcome, value},
             user_memory::total_length,
         },
         socket::state::Socket,
         state::Kernel,
-        task::thread::Progress,
+        threads::thread::Progress,
     },
 };
 
@@ -259,8 +259,8 @@ pub(super) fn signal_broken_pipe(kernel: &mut Kernel, description: &Description)
         return;
     }
 
-    let info = SignalInfo::new(SIGPIPE, SI_USER, kernel.tasks.process_id());
-    kernel.signal_thread(kernel.tasks.thread_id(), info);
+    let info = SignalInfo::new(SIGPIPE, SI_USER, kernel.threads.process_id());
+    kernel.signal_thread(kernel.threads.thread_id(), info);
 }
 
 pub(crate) fn sendfile(

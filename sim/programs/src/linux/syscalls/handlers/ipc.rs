@@ -15,9 +15,9 @@ use crate::linux::{
     kernel::{
         ipc::{MAX_SEMAPHORES, Segment, Semaphore, SemaphoreSet},
         memory::address_space::{Backing, SharedAddress},
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
     platform::MappingSource,
 };
@@ -26,7 +26,7 @@ use crate::linux::{
 const MAX_OPERATIONS: u32 = 500;
 
 fn purge_segments(kernel: &mut Kernel) {
-    let backings = kernel.tasks.backings();
+    let backings = kernel.threads.backings();
     kernel.machine.segments.purge(|id| backings.contains(&Backing::Segment(id)));
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn shmget(kernel: &mut Kernel, key: c_int, length: u64, flags: c_int)
     let id = kernel
         .machine
         .segments
-        .open(key, flags, || Segment::new(length, kernel.tasks.process_id()));
+        .open(key, flags, || Segment::new(length, kernel.threads.process_id()));
 
     let id = check_space(kernel, id)?;
     if length > kernel.machine.segments.get(id)?.length { Err(Errno::EINVAL) } else { value(id) }
@@ -53,7 +53,7 @@ pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_i
     purge_segments(kernel);
     let Segment { ref memory, length, .. } = *kernel.machine.segments.get(id)?;
     let is_writable = flags & SHM_RDONLY == 0;
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     process
         .memory
         .open_for_mapping(&mut thread.tracee, &MappingSource::Segment { memory, is_writable })?;
@@ -66,7 +66,7 @@ pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_i
 }
 
 pub(crate) fn shmdt(kernel: &mut Kernel, start: UserPtr) -> Outcome {
-    let shared = kernel.tasks.process().memory.shared_at(start.address());
+    let shared = kernel.threads.process().memory.shared_at(start.address());
     let Some(SharedAddress { backing: Backing::Segment(id), offset: 0 }) = shared else {
         return Err(Errno::EINVAL);
     };
@@ -89,7 +89,7 @@ pub(crate) fn shmctl(
         IPC_STAT => {
             let Segment { length, creator, .. } = *segments.get(id)?;
             let attachments =
-                kernel.tasks.backings().iter().filter(|it| **it == Backing::Segment(id)).count()
+                kernel.threads.backings().iter().filter(|it| **it == Backing::Segment(id)).count()
                     as u64;
             let status = SegmentStatus {
                 owner: segments.owner(id)?,
@@ -146,12 +146,12 @@ pub(crate) fn semtimedop(
 
     let missing = if kernel.progress().parked.is_some() { Errno::EIDRM } else { Errno::EINVAL };
     let set = kernel.machine.semaphores.get(id).map_err(|_| missing)?;
-    if !set.apply(&operations, kernel.tasks.process_id())? {
+    if !set.apply(&operations, kernel.threads.process_id())? {
         return kernel.wait(Wait::Change, timeout, Err(Errno::EAGAIN));
     }
 
     set.operation_time = kernel.clock.read(CLOCK_REALTIME) / SECOND_NS;
-    kernel.tasks.notify();
+    kernel.threads.notify();
     OK
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn semctl(
     command: c_int,
     argument: Variadic,
 ) -> Outcome {
-    let process = kernel.tasks.process_id();
+    let process = kernel.threads.process_id();
     let owner = kernel.machine.semaphores.owner(id)?;
     let set = kernel.machine.semaphores.get(id)?;
     let count = set.semaphores.len();
@@ -199,6 +199,6 @@ pub(crate) fn semctl(
         }
     }
 
-    kernel.tasks.notify();
+    kernel.threads.notify();
     OK
 }

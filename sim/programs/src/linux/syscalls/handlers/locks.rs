@@ -14,9 +14,9 @@ use crate::linux::{
     kernel::{
         file::description::{Description, check_offset},
         fs::locks::{Lock, LockOwner},
-        operations::call::{OK, Outcome},
+        routines::call::{OK, Outcome},
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
 };
 
@@ -54,7 +54,7 @@ pub(super) fn lock_range(
     }
 
     let owner = match command {
-        F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(kernel.tasks.process_id()),
+        F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(kernel.threads.process_id()),
         _ => LockOwner::Description(Rc::<Description>::downgrade(description)),
     };
     let range = Some(range_of(request, description)?);
@@ -112,18 +112,18 @@ fn lock(kernel: &mut Kernel, wanted: Lock, waits: bool) -> Outcome {
     if !kernel.locks.try_lock(wanted) {
         // The first attempt may have released a shared lock, for which another thread waits.
         if kernel.progress().parked.is_none() {
-            kernel.tasks.notify();
+            kernel.threads.notify();
         }
         return kernel.wait(Wait::Change, (!waits).then_some(0), Err(Errno::EAGAIN));
     }
 
     // It may have replaced an exclusive lock with a shared one.
-    kernel.tasks.notify();
+    kernel.threads.notify();
     OK
 }
 
 fn unlock(kernel: &mut Kernel, wanted: &Lock) -> Outcome {
     kernel.locks.unlock(wanted);
-    kernel.tasks.notify();
+    kernel.threads.notify();
     OK
 }

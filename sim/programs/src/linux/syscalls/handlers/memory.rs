@@ -13,7 +13,7 @@ use crate::linux::{
         file::{description::Description, device::Device, regular::HostFile},
         fs::namespace::OwnFile,
         memory::address_space::{Backing, SharedAddress},
-        operations::call::{OK, Outcome, Reply, value},
+        routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
     },
     platform::{MappingSource, REAL_DESCRIPTOR},
@@ -52,7 +52,7 @@ pub(crate) fn mmap(
         is_shared.then(|| Backing::Anonymous(kernel.next_number()))
     };
 
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     if length >= MIN_SHADOW_BYTES && access.contains(ProtFlags::PROT_WRITE) && !is_shared {
         let shadow_bytes = process.memory.add_shadow_memory(length);
         thread.tracee.limit_data(MAX_DATA_BYTES.saturating_add(shadow_bytes))?;
@@ -81,7 +81,7 @@ pub(super) fn map_real_descriptor(
     offset: u64,
     backing: Option<Backing>,
 ) -> Outcome {
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     let [access, flags] = [access.bits(), flags.bits()].map(|bits| bits as u64);
     let arguments = [hint.address(), length, access, flags, REAL_DESCRIPTOR, offset];
     let start = thread.tracee.real_call(Sysno::mmap, &arguments)?.cast_unsigned();
@@ -92,7 +92,7 @@ pub(super) fn map_real_descriptor(
 }
 
 pub(crate) fn munmap(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcome {
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     let addresses = pages(start.address(), length);
     if process.memory.shared_within(addresses.clone()).next().is_none() {
         return Ok(Reply::Pass);
@@ -109,7 +109,7 @@ pub(crate) fn mremap(
     old_length: u64,
     new_length: u64,
 ) -> Outcome {
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     let Some(shared) = process.memory.shared_at(old.address()) else { return Ok(Reply::Pass) };
 
     let arguments = thread.tracee.call().arguments;
@@ -144,32 +144,32 @@ fn open_for_mapping(
         return Err(Errno::EACCES);
     }
 
-    let Kernel { tasks, page_cache, recorder, .. } = kernel;
+    let Kernel { threads, page_cache, recorder, .. } = kernel;
     let host_file = description.downcast::<HostFile>();
     let source = if let Some(file) = &host_file {
         file.mapping_source()
     } else {
         let file = description.downcast::<OwnFile>().ok_or(Errno::ENODEV)?.clone();
         if page_cache.mapped_file(file.key).is_none() {
-            page_cache.evict(&tasks.open_files(), &tasks.backings());
+            page_cache.evict(&threads.open_files(), &threads.backings());
         }
         let memory = page_cache.map(&file, is_writable, recorder)?;
         MappingSource::File { memory, is_writable }
     };
 
-    let (thread, process) = tasks.thread_and_process();
+    let (thread, process) = threads.thread_and_process();
     process.memory.open_for_mapping(&mut thread.tracee, &source)
 }
 
 /// Handles only `MADV_FREE`. Its pages would keep their contents until the real machine needs memory.
 pub(crate) fn madvise(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcome {
     let arguments = [start.address(), length, MADV_DONTNEED as u64];
-    kernel.tasks.thread().tracee.real_call(Sysno::madvise, &arguments).and(OK)
+    kernel.threads.thread().tracee.real_call(Sysno::madvise, &arguments).and(OK)
 }
 
 pub(crate) fn msync(kernel: &mut Kernel, start: UserPtr, length: u64, flags: MsFlags) -> Outcome {
     // The real kernel checks the arguments. Without `MS_SYNC` that is all that Linux does.
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     if thread.progress.parked.is_none() {
         thread.tracee.real_call(Sysno::msync, &[start.address(), length, flags.bits() as u64])?;
     }

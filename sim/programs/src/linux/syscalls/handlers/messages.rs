@@ -17,7 +17,7 @@ use crate::linux::{
     },
     kernel::{
         file::{description::Description, interface::Direction},
-        operations::{
+        routines::{
             call::{Outcome, Reply, value},
             user_memory::total_length,
         },
@@ -360,7 +360,7 @@ fn load_control(
             }
             // A user can claim only the credentials that every packet has anyway.
             (SOL_SOCKET, SCM_CREDENTIALS) => {
-                if message.value::<Credentials>()? != Credentials::of(kernel.tasks.process_id()) {
+                if message.value::<Credentials>()? != Credentials::of(kernel.threads.process_id()) {
                     return Err(Errno::EPERM);
                 }
             }

@@ -11,7 +11,7 @@ use crate::linux::{
             namespace::{Anchor, Location, OwnFile, OwnPath},
             status::Status,
         },
-        operations::{
+        routines::{
             call::{OK, Outcome, value},
             inodes::check_parent,
             paths::{Ending, LastLink},
@@ -226,7 +226,7 @@ pub(crate) fn fchdir(kernel: &mut Kernel, fd: Fd) -> Outcome {
 
 fn enter(kernel: &mut Kernel, location: &Location) -> Outcome {
     kernel.status_at(location)?.check_searchable()?;
-    kernel.tasks.process().directory = match location {
+    kernel.threads.process().directory = match location {
         Location::Own(own) => Anchor::Own(own.open()?),
         Location::Host(path) | Location::System(path) => Anchor::Fixed(path.clone()),
     };
@@ -234,7 +234,7 @@ fn enter(kernel: &mut Kernel, location: &Location) -> Outcome {
 }
 
 pub(crate) fn getcwd(kernel: &mut Kernel, buffer: UserPtr, capacity: usize) -> Outcome {
-    let path = c_string(&kernel.tasks.process().directory.absolute()?);
+    let path = c_string(&kernel.threads.process().directory.absolute()?);
     if path.len() > capacity {
         return Err(Errno::ERANGE);
     }

@@ -20,13 +20,13 @@ use crate::linux::{
             namespace::{Location, OwnFile},
             status::Status,
         },
-        operations::{
+        routines::{
             call::{OK, Outcome, value},
             paths::LastLink,
             system_files::SystemFile,
         },
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
 };
 
@@ -45,7 +45,7 @@ pub(crate) fn openat(
     mut flags: OFlag,
     mode: mode_t,
 ) -> Outcome {
-    if let Some((_, fifo)) = kernel.tasks.thread().held.clone() {
+    if let Some((_, fifo)) = kernel.threads.thread().held.clone() {
         return wait_for_peer(kernel, fifo, flags);
     }
     if flags.contains(OFlag::O_PATH) {
@@ -163,7 +163,7 @@ fn open_own(kernel: &mut Kernel, file: OwnFile, flags: OFlag) -> Outcome {
         S_IFIFO => {
             let fifo = Box::new(kernel.fifos.open(file, flags)?);
             let description = Description::new(kernel.next_number(), fifo, flags);
-            kernel.tasks.notify();
+            kernel.threads.notify();
             return wait_for_peer(kernel, description, flags);
         }
         _ => return Err(Errno::ENXIO),
@@ -178,7 +178,7 @@ fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag
         return value(kernel.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))?);
     }
 
-    kernel.tasks.thread().held = Some((Fd(-1), description));
+    kernel.threads.thread().held = Some((Fd(-1), description));
     kernel.wait(Wait::Change, None, OK)
 }
 

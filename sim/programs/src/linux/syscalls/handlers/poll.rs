@@ -16,10 +16,10 @@ use crate::linux::{
             epoll::{Epoll, nest},
             inotify::Inotify,
         },
-        operations::call::{OK, Outcome, Reply, value},
         readiness::ALWAYS_REPORTED,
+        routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
 };
 
@@ -95,7 +95,7 @@ pub(crate) fn epoll_ctl(
 
     // Another thread may already wait on this epoll.
     epoll()?.insert(fd, &member, event);
-    kernel.tasks.notify();
+    kernel.threads.notify();
     OK
 }
 
@@ -112,9 +112,9 @@ pub(crate) fn epoll_wait(
         return Err(Errno::EINVAL);
     }
 
-    let pending = kernel.tasks.pending().set();
+    let pending = kernel.threads.pending().set();
     let events =
-        epoll.take_events(pending, capacity as usize, |count| kernel.tasks.draw_index(count));
+        epoll.take_events(pending, capacity as usize, |count| kernel.threads.draw_index(count));
     if events.is_empty() {
         return kernel.wait(Wait::Change, timeout.0, OK);
     }
@@ -150,7 +150,7 @@ fn store_time_left<const UNIT_NS: u64>(kernel: &mut Kernel, timeout: UserPtr<Tim
 }
 
 fn events_of(kernel: &mut Kernel, fd: Fd) -> Result<EpollFlags, Errno> {
-    Ok(kernel.description(fd)?.readiness(kernel.tasks.pending().set()).events)
+    Ok(kernel.description(fd)?.readiness(kernel.threads.pending().set()).events)
 }
 
 pub(crate) fn poll(

@@ -15,9 +15,9 @@ use crate::linux::{
         UserPtr, Variadic, WaitPidFlag, padded,
     },
     kernel::{
-        operations::call::{OK, Outcome, Reply, value},
+        routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
-        task::thread::{MAX_NAME_BYTES, Wait},
+        threads::thread::{MAX_NAME_BYTES, Wait},
     },
 };
 
@@ -32,7 +32,7 @@ pub(crate) fn clone(
     if flags.intersects(CloneFlags::NAMESPACES | CloneFlags::PIDFD | CloneFlags::UNTRACED) {
         return kernel.recorder.refuse("a process with namespaces or a pidfd", Errno::EINVAL);
     }
-    if !kernel.tasks.has_capacity(flags) {
+    if !kernel.threads.has_capacity(flags) {
         return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
     }
 
@@ -47,8 +47,8 @@ pub(crate) fn clone(
     // The wait of a vfork and the ids are ours.
     let ids = CloneFlags::PARENT_SETTID | CloneFlags::CHILD_SETTID | CloneFlags::CHILD_CLEARTID;
     let real_flags = flags - CloneFlags::VFORK - ids;
-    let tracee = kernel.tasks.thread().tracee.spawn(real_flags, stack, storage)?;
-    let (id, child) = kernel.tasks.add(tracee, flags);
+    let tracee = kernel.threads.thread().tracee.spawn(real_flags, stack, storage)?;
+    let (id, child) = kernel.threads.add(tracee, flags);
 
     if flags.contains(CloneFlags::CHILD_CLEARTID) {
         child.exit_futex = id_in_child;
@@ -57,7 +57,7 @@ pub(crate) fn clone(
         kernel.store(id_in_parent, &id)?;
     }
     if flags.contains(CloneFlags::CHILD_SETTID)
-        && let Some(child) = kernel.tasks.find_thread(id)
+        && let Some(child) = kernel.threads.find_thread(id)
     {
         child.tracee.write(id_in_child.address(), id.as_bytes())?;
     }
@@ -79,18 +79,18 @@ fn fork_with(kernel: &mut Kernel, flags: CloneFlags) -> Outcome {
 }
 
 pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
-    let process = kernel.tasks.process_id();
-    if kernel.tasks.threads_of(process).len() == 1 {
+    let process = kernel.threads.process_id();
+    if kernel.threads.threads_of(process).len() == 1 {
         return exit_group(kernel, code);
     }
     kernel.record_call();
-    kernel.abandon_mutexes(kernel.tasks.thread_id());
+    kernel.abandon_mutexes(kernel.threads.thread_id());
 
     // `pthread_join` waits on this futex. The thread's memory is written while it still exists, and the waiter is woken
     // once it has gone.
-    let futex = kernel.tasks.thread().exit_futex;
+    let futex = kernel.threads.thread().exit_futex;
     let is_cleared = !futex.is_null() && kernel.store(futex, &0).is_ok();
-    kernel.tasks.end_thread(kernel.tasks.thread_id());
+    kernel.threads.end_thread(kernel.threads.thread_id());
     if is_cleared {
         kernel.wake_futex(kernel.shared_futex(process, futex.address()), u32::MAX, 1);
     }
@@ -99,13 +99,13 @@ pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
 
 pub(crate) fn exit_group(kernel: &mut Kernel, code: c_int) -> Outcome {
     kernel.record_call();
-    kernel.end_process(kernel.tasks.process_id(), W_EXITCODE(code & 0xff, 0));
+    kernel.end_process(kernel.threads.process_id(), W_EXITCODE(code & 0xff, 0));
     Ok(Reply::Never)
 }
 
 pub(crate) fn set_tid_address(kernel: &mut Kernel, futex: UserPtr<Id>) -> Outcome {
-    kernel.tasks.thread().exit_futex = futex;
-    value(kernel.tasks.thread_id())
+    kernel.threads.thread().exit_futex = futex;
+    value(kernel.threads.thread_id())
 }
 
 pub(crate) fn wait4(
@@ -115,11 +115,11 @@ pub(crate) fn wait4(
     flags: WaitPidFlag,
     usage: UserPtr<Rusage>,
 ) -> Outcome {
-    let Some((child, status)) = kernel.tasks.ended_child(selection)? else {
+    let Some((child, status)) = kernel.threads.ended_child(selection)? else {
         return wait_for_child(kernel, flags);
     };
 
-    let cpu_time = kernel.tasks.reap(child);
+    let cpu_time = kernel.threads.reap(child);
     kernel.store_optional(result, &status)?;
     kernel.store_optional(usage, &Rusage::of(cpu_time))?;
     value(child)
@@ -142,13 +142,13 @@ pub(crate) fn waitid(
         _ => return Err(Errno::EINVAL),
     };
 
-    let Some((child, status)) = kernel.tasks.ended_child(selection)? else {
+    let Some((child, status)) = kernel.threads.ended_child(selection)? else {
         kernel.store_optional(result, &SignalInfo::new_zeroed())?;
         return wait_for_child(kernel, flags);
     };
 
     if !flags.contains(WaitPidFlag::WNOWAIT) {
-        kernel.tasks.reap(child);
+        kernel.threads.reap(child);
     }
     kernel.store_optional(result, &SignalInfo::of_child(child, status))
 }
@@ -158,7 +158,7 @@ fn wait_for_child(kernel: &mut Kernel, flags: WaitPidFlag) -> Outcome {
 }
 
 pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> Outcome {
-    let (thread, process) = kernel.tasks.thread_and_process();
+    let (thread, process) = kernel.threads.thread_and_process();
     match option {
         PR_GET_NAME => {
             let name = padded::<{ MAX_NAME_BYTES + 1 }>(thread.attributes.name.as_bytes());
@@ -166,7 +166,7 @@ pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> O
         }
         PR_SET_NAME => {
             let name = kernel.load_c_string(argument.get())?;
-            kernel.tasks.thread().attributes.set_name(&String::from_utf8_lossy(&name));
+            kernel.threads.thread().attributes.set_name(&String::from_utf8_lossy(&name));
             OK
         }
 

@@ -11,9 +11,9 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{Id, Timespec, UserPtr},
     kernel::{
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::{process::INIT_ID, scheduler::QUANTUM_NS, thread::ThreadAttributes},
+        threads::{process::INIT_ID, scheduler::QUANTUM_NS, thread::ThreadAttributes},
     },
 };
 
@@ -22,7 +22,7 @@ const MAX_REALTIME_PRIORITY: c_int = 99;
 
 fn attributes_of(kernel: &mut Kernel, thread: pid_t) -> Result<&mut ThreadAttributes, Errno> {
     let id = Id::try_from(thread).map_err(|_| Errno::EINVAL)?;
-    Ok(&mut kernel.tasks.named_thread(id)?.attributes)
+    Ok(&mut kernel.threads.named_thread(id)?.attributes)
 }
 
 fn priorities_of(policy: c_int) -> Result<RangeInclusive<c_int>, Errno> {
@@ -34,7 +34,7 @@ fn priorities_of(policy: c_int) -> Result<RangeInclusive<c_int>, Errno> {
 }
 
 pub(crate) fn sched_yield(kernel: &mut Kernel) -> Outcome {
-    kernel.tasks.yield_to_others();
+    kernel.threads.yield_to_others();
     OK
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn sched_getaffinity(
     if (capacity as usize) < size_of::<u64>() {
         return Err(Errno::EINVAL);
     }
-    let cores = kernel.tasks.named_thread(thread)?.attributes.cores;
+    let cores = kernel.threads.named_thread(thread)?.attributes.cores;
     kernel.store(result, &cores).and(value(size_of::<u64>()))
 }
 
@@ -61,12 +61,12 @@ pub(crate) fn sched_setaffinity(
     if cores == 0 {
         return Err(Errno::EINVAL);
     }
-    kernel.tasks.named_thread(thread)?.attributes.cores = cores;
+    kernel.threads.named_thread(thread)?.attributes.cores = cores;
     OK
 }
 
 pub(crate) fn getcpu(kernel: &mut Kernel, core: UserPtr<u32>, numa_node: UserPtr<u32>) -> Outcome {
-    let first = kernel.tasks.thread().attributes.cores.trailing_zeros();
+    let first = kernel.threads.thread().attributes.cores.trailing_zeros();
     kernel.store_optional(core, &first)?;
     kernel.store_optional(numa_node, &0)
 }
@@ -136,7 +136,7 @@ fn niceness_of(kernel: &mut Kernel, which: u32, id: Id) -> Result<&mut c_int, Er
     if which != PRIO_PROCESS {
         return kernel.recorder.refuse("the priority of a group or a user", Errno::EINVAL);
     }
-    Ok(&mut kernel.tasks.named_thread(id)?.attributes.niceness)
+    Ok(&mut kernel.threads.named_thread(id)?.attributes.niceness)
 }
 
 /// The result is positive, so that it does not look like an error.

@@ -10,9 +10,9 @@ use crate::linux::{
     },
     kernel::{
         file::signalfd::SignalFd,
-        operations::call::{OK, Outcome, Reply, value},
+        routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
-        task::{process::INIT_ID, thread::Wait},
+        threads::{process::INIT_ID, thread::Wait},
     },
 };
 
@@ -27,9 +27,9 @@ pub(crate) fn rt_sigaction(
         return Err(Errno::EINVAL);
     }
 
-    let before = kernel.tasks.process().action(number);
+    let before = kernel.threads.process().action(number);
     if let Some(action) = kernel.load_optional(new)? {
-        kernel.tasks.set_action(number, action);
+        kernel.threads.set_action(number, action);
     }
     kernel.store_optional(old, &before)
 }
@@ -40,9 +40,9 @@ pub(crate) fn rt_sigprocmask(
     new: UserPtr<SignalSet>,
     old: UserPtr<SignalSet>,
 ) -> Outcome {
-    let before = kernel.tasks.thread().attributes.blocked;
+    let before = kernel.threads.thread().attributes.blocked;
     if let Some(set) = kernel.load_optional(new)? {
-        kernel.tasks.set_blocked(match how {
+        kernel.threads.set_blocked(match how {
             SIG_BLOCK => before.union(set),
             SIG_UNBLOCK => before.without(set),
             SIG_SETMASK => set,
@@ -54,24 +54,24 @@ pub(crate) fn rt_sigprocmask(
 
 pub(crate) fn rt_sigreturn(kernel: &mut Kernel) -> Outcome {
     kernel.record_call();
-    let thread = kernel.tasks.thread();
+    let thread = kernel.threads.thread();
     thread.leave_call();
 
     match thread.tracee.leave_handler() {
-        Ok(mask) => kernel.tasks.set_blocked(mask),
+        Ok(mask) => kernel.threads.set_blocked(mask),
         Err(_) => kernel.end_by_bad_frame(),
     }
     Ok(Reply::Never)
 }
 
 pub(crate) fn rt_sigpending(kernel: &mut Kernel, result: UserPtr<SignalSet>) -> Outcome {
-    let pending = kernel.tasks.pending().set();
+    let pending = kernel.threads.pending().set();
     kernel.store(result, &pending)
 }
 
 pub(crate) fn kill(kernel: &mut Kernel, selection: Selection, number: c_int) -> Outcome {
     let info = signal_from_caller(kernel, number, SI_USER)?;
-    let targets = kernel.tasks.select(selection);
+    let targets = kernel.threads.select(selection);
     if targets.is_empty() {
         let is_init = matches!(selection, Selection::Process(INIT_ID));
         return Err(if is_init { Errno::EPERM } else { Errno::ESRCH });
@@ -86,7 +86,7 @@ pub(crate) fn kill(kernel: &mut Kernel, selection: Selection, number: c_int) -> 
 }
 
 pub(crate) fn tkill(kernel: &mut Kernel, thread: Id, number: c_int) -> Outcome {
-    kernel.tasks.find_thread(thread).ok_or(Errno::ESRCH)?;
+    kernel.threads.find_thread(thread).ok_or(Errno::ESRCH)?;
     if let Some(info) = signal_from_caller(kernel, number, SI_TKILL)? {
         kernel.signal_thread(thread, info);
     }
@@ -104,7 +104,7 @@ pub(crate) fn rt_sigqueueinfo(
     number: c_int,
     info: UserPtr<SignalInfo>,
 ) -> Outcome {
-    kernel.tasks.find_process(process).ok_or(Errno::ESRCH)?;
+    kernel.threads.find_process(process).ok_or(Errno::ESRCH)?;
     if let Some(info) = load_queued(kernel, process, number, info)? {
         kernel.signal_process(process, info);
     }
@@ -127,7 +127,7 @@ pub(crate) fn rt_tgsigqueueinfo(
 
 fn check_member(kernel: &Kernel, process: Id, thread: Id) -> Result<(), Errno> {
     kernel
-        .tasks
+        .threads
         .find_thread(thread)
         .filter(|it| it.process() == process)
         .map(drop)
@@ -142,10 +142,10 @@ fn load_queued(
     info: UserPtr<SignalInfo>,
 ) -> Result<Option<SignalInfo>, Errno> {
     let info = kernel.load(info)?;
-    if (info.code >= 0 || info.code == SI_TKILL) && target != kernel.tasks.thread_id() {
+    if (info.code >= 0 || info.code == SI_TKILL) && target != kernel.threads.thread_id() {
         return Err(Errno::EPERM);
     }
-    if kernel.tasks.is_queue_full(target) {
+    if kernel.threads.is_queue_full(target) {
         return Err(Errno::EAGAIN);
     }
 
@@ -160,7 +160,7 @@ fn signal_from_caller(
 ) -> Result<Option<SignalInfo>, Errno> {
     match number {
         0 => Ok(None),
-        1..=MAX_SIGNAL => Ok(Some(SignalInfo::new(number, code, kernel.tasks.process_id()))),
+        1..=MAX_SIGNAL => Ok(Some(SignalInfo::new(number, code, kernel.threads.process_id()))),
         _ => Err(Errno::EINVAL),
     }
 }
@@ -181,12 +181,12 @@ pub(crate) fn rt_sigtimedwait(
     timeout: UserPtr<Timespec>,
 ) -> Outcome {
     let set = kernel.load(set)?;
-    if let Some(info) = kernel.tasks.pending().take(set) {
+    if let Some(info) = kernel.threads.pending().take(set) {
         return kernel.store_optional(result, &info).and(value(info.number));
     }
 
     // A signal of the set ends the wait even if it is not blocked, and its handler does not run.
-    kernel.progress().wait_mask = Some(kernel.tasks.thread().attributes.blocked.union(set));
+    kernel.progress().wait_mask = Some(kernel.threads.thread().attributes.blocked.union(set));
     let timeout = kernel.load_time(timeout)?;
     kernel.wait(Wait::Change, timeout, Err(Errno::EAGAIN))
 }

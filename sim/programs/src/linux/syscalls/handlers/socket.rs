@@ -18,7 +18,7 @@ use crate::linux::{
         file::{description::Description, interface::Direction},
         fs::namespace::Location,
         net::interfaces::Interface,
-        operations::{
+        routines::{
             call::{OK, Outcome, value},
             paths::LastLink,
         },
@@ -77,7 +77,7 @@ pub(crate) fn socket(
     protocol: c_int,
 ) -> Outcome {
     let kind = check_kind(kernel, family, socket_type.kind, protocol)?;
-    let socket = Socket::new(family, kind, kernel.tasks.process_id());
+    let socket = Socket::new(family, kind, kernel.threads.process_id());
     value(kernel.install(socket, socket_type.flags | OFlag::O_RDWR)?)
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn socketpair(
         return Err(Errno::EOPNOTSUPP);
     }
 
-    let [one, other] = Socket::pair(kind, kernel.tasks.process_id());
+    let [one, other] = Socket::pair(kind, kernel.threads.process_id());
     let flags = socket_type.flags | OFlag::O_RDWR;
     let one = kernel.install(one, flags)?;
     let other = kernel.install(other, flags).or_else(|error| kernel.close(one).and(Err(error)))?;
@@ -210,7 +210,7 @@ pub(crate) fn accept4(
     // Without a free descriptor, the connection must stay in its queue.
     if listener()?.has_event(EpollFlags::EPOLLIN) {
         let free = kernel.attach(description.clone(), false, Fd(0))?;
-        kernel.tasks.process().descriptors.remove(free)?;
+        kernel.threads.process().descriptors.remove(free)?;
     }
 
     let may_wait = !description.flags().contains(OFlag::O_NONBLOCK);
@@ -230,7 +230,7 @@ pub(crate) fn accept4(
 
 pub(crate) fn shutdown(kernel: &mut Kernel, fd: Fd, how: c_int) -> Outcome {
     // Waiters only try again after this call, so they can be woken first.
-    kernel.tasks.notify();
+    kernel.threads.notify();
 
     let description = kernel.description(fd)?;
     Socket::of(&description)?.transport.shut_down(Shutdown::parse(how)?).and(OK)
@@ -302,7 +302,7 @@ pub(crate) fn setsockopt(
 
     // A larger buffer lets a writer go on.
     if name == libc::SO_SNDBUF {
-        kernel.tasks.notify();
+        kernel.threads.notify();
     }
     OK
 }

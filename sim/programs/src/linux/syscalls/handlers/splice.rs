@@ -16,7 +16,7 @@ use crate::linux::{
             description::{Description, check_offset},
             interface::{Direction, MAX_CHUNK_BYTES},
         },
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
     },
 };
@@ -127,7 +127,7 @@ impl Transfer {
         let copied = from.borrow_mut().transfer(&mut to.borrow_mut(), self.limit, moves);
         match copied {
             Ok(count) => {
-                kernel.tasks.notify();
+                kernel.threads.notify();
                 value(count)
             }
             Err(error) => self.target.stall(kernel, error, Direction::Output, flags),
@@ -156,7 +156,7 @@ impl Transfer {
             self.target.description.count_short_write();
         }
         pipe.borrow_mut().consume(count);
-        kernel.tasks.notify();
+        kernel.threads.notify();
         self.target.advance(kernel, count)
     }
 
@@ -179,7 +179,7 @@ impl Transfer {
         };
 
         pipe.borrow_mut().append(&bytes, false);
-        kernel.tasks.notify();
+        kernel.threads.notify();
         self.source.advance(kernel, bytes.len())
     }
 
@@ -277,7 +277,7 @@ pub(super) fn pipe_size(
     let pipe = description.file().channel().ok_or(Errno::EBADF)?;
     if let Some(size) = size {
         pipe.borrow_mut().resize(size)?;
-        kernel.tasks.notify();
+        kernel.threads.notify();
     }
     value(pipe.borrow().capacity())
 }

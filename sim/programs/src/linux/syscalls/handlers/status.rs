@@ -10,7 +10,7 @@ use crate::linux::{
     kernel::{
         file::directory::Directory,
         fs::{namespace::Location, status::BLOCK_BYTES},
-        operations::{
+        routines::{
             call::{OK, Outcome, value},
             paths::LastLink,
         },

@@ -6,9 +6,9 @@ use zerocopy::FromZeros as _;
 use crate::linux::{
     abi::{Id, MEMORY_BYTES, Rlimit, SECOND_NS, STACK_BYTES, Sysinfo, UserPtr, Utsname, padded},
     kernel::{
-        operations::call::{Outcome, value},
+        routines::call::{Outcome, value},
         state::Kernel,
-        task::limits::default_limit,
+        threads::limits::default_limit,
     },
 };
 
@@ -25,7 +25,7 @@ pub(crate) fn sysinfo(kernel: &mut Kernel, result: UserPtr<Sysinfo>) -> Outcome 
         uptime_seconds: kernel.clock.read(CLOCK_BOOTTIME) / SECOND_NS,
         memory: MEMORY_BYTES,
         free_memory: MEMORY_BYTES / 2,
-        processes: kernel.tasks.processes().count() as u16,
+        processes: kernel.threads.processes().count() as u16,
         unit_bytes: 1,
         ..Sysinfo::new_zeroed()
     };
@@ -45,7 +45,7 @@ pub(crate) fn uname(kernel: &mut Kernel, result: UserPtr<Utsname>) -> Outcome {
 }
 
 pub(crate) fn getrlimit(kernel: &mut Kernel, resource: u32, result: UserPtr<Rlimit>) -> Outcome {
-    let limit = kernel.tasks.process().limits.get(resource)?;
+    let limit = kernel.threads.process().limits.get(resource)?;
     kernel.store(result, &limit)
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn prlimit64(
     old: UserPtr<Rlimit>,
 ) -> Outcome {
     let new = kernel.load_optional(new)?;
-    let (_, process) = kernel.tasks.named_process(process)?;
+    let (_, process) = kernel.threads.named_process(process)?;
     let before = process.limits.get(resource)?;
 
     if let Some(mut new) = new {

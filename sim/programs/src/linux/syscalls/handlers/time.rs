@@ -10,20 +10,20 @@ use zerocopy::FromZeros as _;
 use crate::linux::{
     abi::{CLOCK_TICK_NS, ClockKind, Rusage, SECOND_NS, Timespec, Timeval, Timezone, Tms, UserPtr},
     kernel::{
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::thread::Wait,
+        threads::thread::Wait,
     },
 };
 
 /// Reads a clock for the program. The vDSO must not show an earlier time afterwards.
 fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<u64, Errno> {
-    kernel.tasks.process().memory.expire_time();
+    kernel.threads.process().memory.expire_time();
 
     let time = match ClockKind::of(clock)? {
         ClockKind::Wall | ClockKind::Monotonic => Ok(kernel.clock.read(clock)),
-        ClockKind::ProcessTime(id) => kernel.tasks.named_process(id).map(|(_, it)| it.cpu_time()),
-        ClockKind::ThreadTime(id) => kernel.tasks.named_thread(id).map(|it| it.cpu_time()),
+        ClockKind::ProcessTime(id) => kernel.threads.named_process(id).map(|(_, it)| it.cpu_time()),
+        ClockKind::ThreadTime(id) => kernel.threads.named_thread(id).map(|it| it.cpu_time()),
     };
     time.map_err(|_| Errno::EINVAL)
 }
@@ -72,7 +72,7 @@ pub(crate) fn time(kernel: &mut Kernel, result: UserPtr<u64>) -> Outcome {
 }
 
 pub(crate) fn times(kernel: &mut Kernel, result: UserPtr<Tms>) -> Outcome {
-    let process = kernel.tasks.process();
+    let process = kernel.threads.process();
     let used = Tms {
         user: process.cpu_time() / CLOCK_TICK_NS,
         children_user: process.children_cpu_time() / CLOCK_TICK_NS,
@@ -85,9 +85,9 @@ pub(crate) fn times(kernel: &mut Kernel, result: UserPtr<Tms>) -> Outcome {
 
 pub(crate) fn getrusage(kernel: &mut Kernel, who: c_int, result: UserPtr<Rusage>) -> Outcome {
     let cpu_time = match who {
-        RUSAGE_SELF => kernel.tasks.process().cpu_time(),
-        RUSAGE_CHILDREN => kernel.tasks.process().children_cpu_time(),
-        RUSAGE_THREAD => kernel.tasks.thread().cpu_time(),
+        RUSAGE_SELF => kernel.threads.process().cpu_time(),
+        RUSAGE_CHILDREN => kernel.threads.process().children_cpu_time(),
+        RUSAGE_THREAD => kernel.threads.thread().cpu_time(),
         _ => return Err(Errno::EINVAL),
     };
     kernel.store(result, &Rusage::of(cpu_time))

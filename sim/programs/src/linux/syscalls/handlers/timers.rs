@@ -16,9 +16,9 @@ use crate::linux::{
     kernel::{
         clock::{Schedule, Timer},
         file::timerfd::TimerFd,
-        operations::call::{OK, Outcome, value},
+        routines::call::{OK, Outcome, value},
         state::Kernel,
-        task::{table::Tasks, timers::PosixTimer},
+        threads::{table::Threads, timers::PosixTimer},
     },
 };
 
@@ -49,7 +49,7 @@ fn load_setting<const UNIT_NS: u64>(
 pub(crate) fn alarm(kernel: &mut Kernel, seconds: u32) -> Outcome {
     let delay = u64::from(seconds) * SECOND_NS;
     let before = kernel
-        .tasks
+        .threads
         .process()
         .alarm
         .arm(&mut kernel.clock, Schedule { delay, ..Schedule::default() });
@@ -68,7 +68,7 @@ pub(crate) fn setitimer(
     let before = interval_timer(kernel, which)?;
 
     if which == ITIMER_REAL {
-        kernel.tasks.process().alarm.arm(&mut kernel.clock, schedule);
+        kernel.threads.process().alarm.arm(&mut kernel.clock, schedule);
     } else if schedule.delay > 0 {
         check_timer_clock(kernel, CLOCK_PROCESS_CPUTIME_ID)?;
     }
@@ -82,7 +82,7 @@ pub(crate) fn getitimer(kernel: &mut Kernel, which: c_int, result: UserPtr<Itime
 
 fn interval_timer(kernel: &mut Kernel, which: c_int) -> Result<Timer, Errno> {
     match which {
-        ITIMER_REAL => Ok(kernel.tasks.process().alarm),
+        ITIMER_REAL => Ok(kernel.threads.process().alarm),
         ITIMER_VIRTUAL | ITIMER_PROF => Ok(Timer::default()),
         _ => Err(Errno::EINVAL),
     }
@@ -95,7 +95,7 @@ pub(crate) fn timer_create(
     result: UserPtr<c_int>,
 ) -> Outcome {
     check_timer_clock(kernel, clock)?;
-    let timers = &kernel.tasks.process().timers;
+    let timers = &kernel.threads.process().timers;
     let id = (0..MAX_PENDING_SIGNALS as c_int)
         .find(|id| !timers.contains_key(id))
         .ok_or(Errno::EAGAIN)?;
@@ -107,7 +107,7 @@ pub(crate) fn timer_create(
     let is_valid = match notification {
         SIGEV_NONE => true,
         _ if !(1..=MAX_SIGNAL).contains(&number) => false,
-        SIGEV_THREAD_ID => kernel.tasks.threads_of(kernel.tasks.process_id()).contains(&thread),
+        SIGEV_THREAD_ID => kernel.threads.threads_of(kernel.threads.process_id()).contains(&thread),
         _ => notification == SIGEV_SIGNAL,
     };
     if !is_valid {
@@ -115,12 +115,12 @@ pub(crate) fn timer_create(
     }
 
     kernel.store(result, &id)?;
-    kernel.tasks.process().timers.insert(id, PosixTimer::new(clock, event));
+    kernel.threads.process().timers.insert(id, PosixTimer::new(clock, event));
     OK
 }
 
-fn posix_timer(tasks: &mut Tasks, id: c_int) -> Result<&mut PosixTimer, Errno> {
-    tasks.process().timers.get_mut(&id).ok_or(Errno::EINVAL)
+fn posix_timer(threads: &mut Threads, id: c_int) -> Result<&mut PosixTimer, Errno> {
+    threads.process().timers.get_mut(&id).ok_or(Errno::EINVAL)
 }
 
 pub(crate) fn timer_settime(
@@ -130,10 +130,10 @@ pub(crate) fn timer_settime(
     new: UserPtr<Itimerspec>,
     old: UserPtr<Itimerspec>,
 ) -> Outcome {
-    let clock = posix_timer(&mut kernel.tasks, id)?.clock_id;
+    let clock = posix_timer(&mut kernel.threads, id)?.clock_id;
     let schedule = load_setting(kernel, new, clock, flags)?;
 
-    let before = posix_timer(&mut kernel.tasks, id)?.timer.arm(&mut kernel.clock, schedule);
+    let before = posix_timer(&mut kernel.threads, id)?.timer.arm(&mut kernel.clock, schedule);
     kernel.store_optional(old, &before.setting(&kernel.clock))
 }
 
@@ -142,16 +142,16 @@ pub(crate) fn timer_gettime(
     id: c_int,
     result: UserPtr<Itimerspec>,
 ) -> Outcome {
-    let timer = posix_timer(&mut kernel.tasks, id)?.timer;
+    let timer = posix_timer(&mut kernel.threads, id)?.timer;
     kernel.store(result, &timer.setting(&kernel.clock))
 }
 
 pub(crate) fn timer_getoverrun(kernel: &mut Kernel, id: c_int) -> Outcome {
-    value(posix_timer(&mut kernel.tasks, id)?.overruns())
+    value(posix_timer(&mut kernel.threads, id)?.overruns())
 }
 
 pub(crate) fn timer_delete(kernel: &mut Kernel, id: c_int) -> Outcome {
-    kernel.tasks.process().timers.remove(&id).ok_or(Errno::EINVAL).and(OK)
+    kernel.threads.process().timers.remove(&id).ok_or(Errno::EINVAL).and(OK)
 }
 
 pub(crate) fn timerfd_create(kernel: &mut Kernel, clock: clockid_t, flags: OFlag) -> Outcome {

@@ -1,0 +1,38 @@
+//! The runs that precede a sweep, and measure the programs.
+
+use crate::{
+    generate::settings::{SYNC_US, Settings},
+    node::{checks::Checks, scenario::Plan},
+    record::tally::Tally,
+};
+
+impl Settings {
+    /// Generates the run without load or faults that shows whether programs start, and how long that takes.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn rehearsal(&self, checks: &Checks) -> Plan {
+        let settings = Self { is_fault_free: true, warm_up_ms: 0, ..self.clone() };
+        let mut plan = settings.program_plan(0, 0, &Tally::default(), checks);
+        plan.operations.clear();
+        plan.changes.clear();
+        plan.cluster.is_rehearsal = true;
+        plan.cluster.min_sleep_us = self.coarse_sleep_us();
+
+        // A start in several steps depends on the latencies, and the warm-up must suffice for every seed.
+        if checks.has_start_up() {
+            plan.network.usual.latency_us.1 = self.max_latency_us;
+            plan.cluster.sync_us = SYNC_US[1];
+        }
+        plan
+    }
+
+    /// Generates the run that measures how long the cluster needs to recover.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn probe(&self, checks: &Checks) -> Plan {
+        let settings = Self { is_fault_free: true, ..self.clone() };
+        let mut plan = settings.program_plan(0, 0, &Tally::default(), checks);
+        plan.operations.clear();
+        plan.cluster.is_probe = true;
+        plan.cluster.min_sleep_us = self.coarse_sleep_us();
+        plan
+    }
+}

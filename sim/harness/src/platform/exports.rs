@@ -1,0 +1,75 @@
+//! The files that a replay leaves for the user's own tools.
+//!
+//! A further run of the plan collects them. Nothing is written until it stops, because a program may list the directory that
+//! gains a file, and would then run differently. Only the core file of a fatal signal cannot wait.
+
+use std::{
+    collections::BTreeMap,
+    ops::RangeInclusive,
+    path::PathBuf,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use super::{tcp::capture::SentPacket, topology::NodeId};
+
+/// The exports that a replay is asked for, and their content so far.
+#[derive(Default)]
+pub struct Exports {
+    /// The directory for the nodes' disks, and that for their core files.
+    pub(crate) files: Option<PathBuf>,
+    pub(crate) cores: Option<PathBuf>,
+    /// The nodes that get core files, unless all do.
+    pub(crate) core_nodes: Option<RangeInclusive<NodeId>>,
+    /// The time before which the run stops, in microseconds.
+    pub(crate) stop_us: Option<u64>,
+    pub(crate) collected: Mutex<Collected>,
+}
+
+#[derive(Default)]
+pub(crate) struct Collected {
+    pub(crate) logs: BTreeMap<NodeId, Vec<u8>>,
+    /// The segments that nodes have sent to themselves, which the event log lacks.
+    pub(crate) loopback: Vec<SentPacket>,
+    /// For each core file, the command that opens it.
+    pub(crate) cores: Vec<Result<String, String>>,
+    pub(crate) are_cores_due: bool,
+    /// Why the copy of the disks is incomplete, if it is.
+    pub(crate) file_error: Option<String>,
+}
+
+impl Exports {
+    pub(crate) fn collected(&self) -> MutexGuard<'_, Collected> {
+        self.collected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether the run stops before its events of this time.
+    pub(crate) fn stops_before(&self, at_us: u64) -> bool {
+        let Some(stop_us) = self.stop_us else { return false };
+
+        // A crash within a step of the last instant ends its program at the very place that the user wants to see.
+        self.collected().are_cores_due = at_us + 1 >= stop_us;
+        at_us >= stop_us
+    }
+
+    /// Notes the end of the run. After a fatal signal, the core files of other processes would only distract.
+    pub(crate) fn end_run(&self) {
+        let mut collected = self.collected();
+        collected.are_cores_due = self.stop_us.is_some() || collected.cores.is_empty();
+    }
+
+    /// Returns the start of the paths of a node's core files, if it gets any.
+    pub fn core_prefix(&self, node: NodeId, name: &str) -> Option<PathBuf> {
+        let is_wanted = self.core_nodes.as_ref().is_none_or(|nodes| nodes.contains(&node));
+        self.cores.as_ref().filter(|_| is_wanted).map(|directory| directory.join(name))
+    }
+
+    /// Returns whether a guest that is dropped now must write its core files.
+    pub fn are_cores_due(&self) -> bool {
+        self.collected().are_cores_due
+    }
+
+    /// Records the command that opens a core file, or why there is none.
+    pub fn add_core(&self, command: Result<String, String>) {
+        self.collected().cores.push(command);
+    }
+}

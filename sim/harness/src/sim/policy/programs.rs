@@ -1,0 +1,253 @@
+//! The search of programs. Their runs are costly, so they share a prefix cache, and only a cold start confirms a failure.
+
+use std::{path::Path, sync::Mutex};
+
+use super::interface::{Policy, combine};
+use crate::{
+    check::violation::Violation,
+    explore::{
+        determinism::{is_nondeterministic, recheck},
+        shrink::{ShrinkResult, is_same_failure},
+        sweep::{RERUN_INTERVAL, Reruns, Sweep, SweepResult},
+    },
+    generate::role_site::RoleSite,
+    node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
+    platform::prefix_cache::CacheScope,
+    record::{
+        cpu_time::CpuLedger,
+        host_reads::HostReads,
+        tally::{Tally, Topic},
+    },
+    run::Verdict,
+    runner::{Runner, director::probe::RECOVERY_US},
+    sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation, summary::AIMED_RUN},
+    story::timeline,
+    util::panics::quiet_this_thread,
+    verdict::{
+        drift,
+        escapes::NOT_CHECKED,
+        failure::{self, Failure},
+    },
+};
+
+/// The multiple of milliseconds to which a measured warm-up is rounded up.
+const WARM_UP_STEP_MS: u64 = 100;
+/// The early seeds of a sweep that run twice. They differ in kind, and only one delays a first failure.
+const EARLY_RERUNS: [u64; 3] = [0, 17, 18];
+
+pub(super) struct ProgramPolicy<'a> {
+    pub(super) sim: &'a Simulation,
+}
+
+impl Policy for ProgramPolicy<'_> {
+    /// Starts the programs once without faults, so that a mistake in the options gets a quick error. Then measures their recovery.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
+        let mut sim = self.sim.clone();
+        sim.checks.cpu_time = CpuLedger::default();
+        if sim.checks.has_role_for(Purpose::Script) {
+            return Ok(sim);
+        }
+
+        let ready_ms = sim.guard(Simulation::rehearse)?;
+        if !sim.has_warm_up {
+            // Other seeds take somewhat longer.
+            sim.settings.warm_up_ms = (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
+        }
+
+        let tally = sim.guard(Simulation::probe)?;
+        let steering = &mut sim.settings.steering;
+        steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
+        steering.sites = RoleSite::all(&tally).map(|(site, _)| site).collect();
+        Ok(sim)
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn plan(&self, seed: u64, round: u32) -> Plan {
+        self.sim.settings.program_plan(seed, round, &Tally::default(), &self.sim.checks)
+    }
+
+    fn passes(&self) -> u64 {
+        1
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn sweep(
+        &self,
+        runner: &Runner,
+        sweep: &Sweep,
+        progress: &Progress,
+    ) -> Result<SweepResult, Box<Failure>> {
+        let sim = self.sim;
+        let announced = Mutex::new(Vec::new());
+        let run = |seed: u64, keep_text| {
+            let verdict = self.run_seed(runner, seed, seed.wrapping_sub(sweep.from), keep_text);
+            if let Some(violation) = &verdict.violation
+                && sim
+                    .is_new_failure(&mut announced.lock().expect("lock is not poisoned"), violation)
+            {
+                progress.announce(&self.save_unshrunk(runner, seed, violation));
+            }
+            verdict
+        };
+        let progress = |done| progress.update(done, sim.describe_progress(sweep, done, false));
+
+        let mut swept = sim.sweep_pass(runner, sweep, Reruns::ByCaller, progress, run)?;
+        swept.cpu = sim.checks.cpu_time.usage().total();
+        Ok(swept)
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn failing_plan(&self, runner: &Runner, seed: u64) -> Plan {
+        let failed = || runner.failed_runs().take_plan(seed);
+        failed().unwrap_or_else(|| {
+            self.run_plans(seed, |plan| runner.run(plan, Some(seed), false));
+            failed().unwrap_or_else(|| self.plan(seed, 0))
+        })
+    }
+
+    /// Shrinks with the prefix cache, and again without it if a cold start does not confirm the result.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn shrink(&self, runner: &Runner, plan: &Plan) -> Option<ShrinkResult<Plan>> {
+        let run_cached = |plan: &Plan| runner.run_cached(plan, None, CacheScope::EntireRun);
+        let is_confirmed = |shrunk: &ShrinkResult<Plan>| {
+            let cold = runner.run(shrunk.scenario.clone(), None, false).violation;
+            cold.is_some_and(|cold| is_same_failure(&shrunk.violation, &cold))
+        };
+
+        let shrunk = self.sim.shrink(runner, plan, run_cached);
+        if !self.sim.checks.has_prefix_cache || shrunk.as_ref().is_some_and(is_confirmed) {
+            return shrunk;
+        }
+        runner.caches.turn_off();
+        self.sim.shrink(runner, plan, run_cached)
+    }
+
+    /// Also records the run in the file, so that a later replay can report how it differs.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn replay_saved(
+        &self,
+        runner: &Runner,
+        mut plan: Plan,
+        path: &Path,
+    ) -> Result<String, Box<Failure>> {
+        plan.cluster.host_reads = Some(HostReads::default());
+        let verdict = runner.run_repeatably(&plan)?;
+        if verdict.violation.is_some() {
+            drift::record(&mut plan, &verdict);
+            failure::write(path, &plan.text())?;
+        }
+        self.sim.output.report(&plan, &verdict, path)
+    }
+
+    fn validate_replay(&self, _: &ReplayArgs) -> Result<(), Box<Failure>> {
+        Ok(())
+    }
+}
+
+impl ProgramPolicy<'_> {
+    /// Runs the seed at an `offset` of a sweep. If it fails, only its last run is repeated.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn run_seed(
+        &self,
+        runner: &Runner,
+        seed: u64,
+        offset: u64,
+        keep_text: bool,
+    ) -> Verdict<Adapter> {
+        let is_sampled = EARLY_RERUNS.contains(&offset) || offset.is_multiple_of(RERUN_INTERVAL);
+
+        self.run_plans(seed, |plan| {
+            let run_cold = |keep_text| {
+                quiet_this_thread();
+                runner.run(plan.clone(), Some(seed), keep_text)
+            };
+
+            // The very first run may differ from all others, so its log must be comparable.
+            let first_cold = (keep_text || offset == 0).then(|| run_cold(true));
+            if let Some(verdict) = first_cold.as_ref().filter(|_| self.sim.sweep_page.is_some()) {
+                runner.sample_report.get_or_init(|| timeline::html::<Adapter>(&plan, verdict));
+            }
+            let mut cached = runner.run_cached(&plan, Some(seed), CacheScope::Boot);
+            let is_compared = is_sampled || first_cold.is_some();
+            if let Some(passed) =
+                cached.take_if(|cached| cached.violation.is_none() && !is_compared)
+            {
+                return passed;
+            }
+
+            // A cold start decides. If it agrees with the cached run, the programs have also repeated.
+            let mut verdict = first_cold.unwrap_or_else(|| run_cold(false));
+            if cached.as_ref().map(outcome) == Some(outcome(&verdict)) {
+                return verdict;
+            }
+
+            // A failure must repeat before it is shrunk. Without shrinking, the replay for its story shows that.
+            let is_shrunk = verdict.violation.is_some() && self.sim.shrink_runs != Some(0);
+            if cached.is_some() || is_sampled || is_shrunk {
+                verdict.violation =
+                    recheck(verdict.hash, verdict.violation.take(), verdict.text.clone(), run_cold);
+            }
+
+            if let Some(cached) = cached
+                && !verdict.violation.as_ref().is_some_and(is_nondeterministic)
+            {
+                runner.caches.turn_off();
+                verdict.tally.add_checks(unconfirmed(seed, &cached), 1);
+            }
+            verdict
+        })
+    }
+
+    /// Passes the plans of a seed to `run`, until one fails.
+    fn run_plans(&self, seed: u64, run: impl Fn(Plan) -> Verdict<Adapter>) -> Verdict<Adapter> {
+        let mut total = run(self.plan(seed, 0));
+        let mut round = 0;
+        while total.violation.is_none() && round < self.sim.aimed_run_count(&total.tally) {
+            round += 1;
+            let mut next =
+                run(self.sim.settings.program_plan(seed, round, &total.tally, &self.sim.checks));
+            next.tally.add(Topic::Event, AIMED_RUN);
+            total = combine(total, next);
+        }
+        total
+    }
+
+    /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
+        let line = format!("seed {seed} fails: {}", violation.property);
+        let path = self.sim.output.checkpoint(Some(seed));
+        let is_wanted = self.sim.output.is_command_line && violation.property != CONFIGURATION;
+
+        match runner
+            .failed_runs()
+            .plan(seed)
+            .filter(|_| is_wanted)
+            .map(|plan| failure::write(&path, &plan.text()))
+        {
+            Some(Ok(())) => {
+                format!("{line}; until it is shrunk, its scenario is {}", path.display())
+            }
+            Some(Err(error)) => format!("{line}; {}", error.violation.what),
+            None => line,
+        }
+    }
+}
+
+/// Describes a cached run that differs from two cold starts, for the list of what is not checked.
+fn unconfirmed(seed: u64, cached: &Verdict<Adapter>) -> String {
+    let what = cached
+        .violation
+        .as_ref()
+        .map_or("another log".into(), |violation| format!("a failure of {}", violation.property));
+    format!(
+        "{NOT_CHECKED}seed {seed} has {what} only with the prefix cache; a snapshot is inexact or a program is nondeterministic, \
+         so try --no-prefix-cache"
+    )
+}
+
+/// Returns the hash of a run's log, and the property that it has violated.
+fn outcome(verdict: &Verdict<Adapter>) -> (u64, Option<&'static str>) {
+    (verdict.hash, verdict.violation.as_ref().map(|violation| violation.property))
+}

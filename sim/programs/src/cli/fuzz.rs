@@ -1,0 +1,80 @@
+//! The fuzz targets of the readers of users' input.
+//!
+//! Each takes any bytes, and panics if its reader does, or if a control character of the input reaches a message.
+
+use std::{path::Path, sync::LazyLock};
+
+use clap::ValueEnum as _;
+use harness::{low_level::text::one_line, specs::KvRequest};
+
+use crate::{
+    config,
+    history::{self, Options},
+    operations::{KeyValue, choice::WorkloadName},
+    protocol::{Decoded, Exchange, HttpBuilder, HttpRequest, JsonLines, Protocol, RespBuilder},
+    text,
+};
+
+fn assert_is_text(message: &str) {
+    for line in message.split('\n') {
+        assert_eq!(one_line(line), line);
+    }
+}
+
+/// Checks the bytes as a history of each workload. Returns whether any has a verdict.
+pub fn history(bytes: &[u8]) -> bool {
+    let Ok(text) = text::file::read_from(bytes, 1) else { return false };
+
+    let mut has_verdict = false;
+    for &name in WorkloadName::value_variants() {
+        match history::check(text.clone(), &Options::frugal(name)) {
+            Ok(report) => {
+                assert_is_text(&report.text("history"));
+                assert_eq!(report.html("history").is_none(), report.has_passed());
+                has_verdict = true;
+            }
+            Err(error) => assert_is_text(&error.describe("history")),
+        }
+    }
+    has_verdict
+}
+
+/// Loads the bytes as the file of a test, and runs nothing. Returns whether it is valid.
+pub fn test_file(bytes: &[u8]) -> bool {
+    let Ok(text) = text::file::read_from(bytes, 1) else { return false };
+    config::parse(Path::new("/nonexistent/test.toml"), &text)
+        .inspect_err(|error| assert_is_text(error))
+        .is_ok()
+}
+
+static PROTOCOLS: LazyLock<[Box<dyn Protocol<Workload = KeyValue>>; 3]> = LazyLock::new(|| {
+    let resp = RespBuilder::new().command("get", ["GET"]).command("put", ["SET"]);
+    let http = HttpBuilder::new()
+        .request("get", HttpRequest::new("GET", "/").result("/value"))
+        .request("put", HttpRequest::new("PUT", "/"));
+    [
+        Box::new(resp.build().expect("the commands are valid")),
+        Box::new(http.build().expect("the requests are valid")),
+        Box::new(JsonLines::new()),
+    ]
+});
+
+/// Decodes the bytes as a reply in each protocol. Returns whether any takes it for a success.
+pub fn reply(bytes: &[u8]) -> bool {
+    let request = KvRequest::Get("a".into());
+
+    let mut is_success = false;
+    for protocol in PROTOCOLS.iter() {
+        for has_ended in [false, true] {
+            match protocol.decode(&Exchange { has_ended, ..Exchange::new(&request) }, bytes) {
+                Decoded::Incomplete => {}
+                Decoded::Ok(_) => is_success = true,
+                Decoded::Failed(message)
+                | Decoded::Unknown(message)
+                | Decoded::Invalid(message)
+                | Decoded::Violation { message, .. } => assert_is_text(&message),
+            }
+        }
+    }
+    is_success
+}

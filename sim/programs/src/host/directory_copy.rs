@@ -1,0 +1,127 @@
+//! A copy of a directory of the host, from which each run's disk starts.
+
+use std::{
+    fs::{self, Metadata},
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::file_tree::{Content, FileTree};
+
+/// The limits of a copy. They leave the command a good part of a node's disk.
+const MAX_ENTRIES: usize = 3_000;
+const MAX_MEBIBYTES: u64 = 128;
+
+/// The file that marks a cache, such as cargo's `target`, and the one that marks a virtual environment of Python.
+const CACHE_TAG: &str = "CACHEDIR.TAG";
+const ENVIRONMENT_TAG: &str = "pyvenv.cfg";
+/// Other directories that are large, and that a test only reads.
+const READ_ONLY_NAMES: [&str; 2] = [".git", "node_modules"];
+
+#[derive(Debug, Default)]
+pub(crate) struct DirectoryCopy {
+    /// Its names are sorted, so the host's order has no effect.
+    pub(crate) tree: FileTree,
+    bytes: u64,
+    /// The absolute paths to which the copy may refer: the original, and the parts that it links to.
+    pub(crate) shown: Vec<String>,
+    /// The sockets, FIFOs and devices, which are left out.
+    pub(crate) omitted: Vec<String>,
+}
+
+impl DirectoryCopy {
+    /// Reads a directory. The paths of `read_only` are relative to it.
+    pub(crate) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
+        let root = directory.canonicalize().map_err(|error| unreadable(directory, &error))?;
+        let resolve = |path: &PathBuf| match root.join(path).canonicalize() {
+            Ok(resolved) if resolved.starts_with(&root) && resolved != root => Ok(resolved),
+            Ok(_) => Err(format!("{} is not below {}", path.display(), root.display())),
+            Err(error) => Err(unreadable(path, &error)),
+        };
+        let read_only: Vec<PathBuf> = read_only.iter().map(resolve).collect::<Result<_, _>>()?;
+
+        let mut copy = Self { shown: vec![text_of(&root)?], ..Self::default() };
+        let mut pending = children(&root)?;
+        while let Some(source) = pending.pop() {
+            let path = text_of(source.strip_prefix(&root).expect("it is below the root"))?;
+            let unreadable = |error| unreadable(&source, &error);
+            let metadata = source.symlink_metadata().map_err(unreadable)?;
+
+            let content = if metadata.is_symlink() {
+                Content::Link(text_of(&source.read_link().map_err(unreadable)?)?)
+            } else if read_only.contains(&source) || is_read_in_place(&source) {
+                copy.shown.push(text_of(&source)?);
+
+                Content::Link(text_of(&source)?)
+            } else if source.join(CACHE_TAG).exists() {
+                // A tool must be able to write its hidden cache, such as `.pytest_cache`, and can do without the old one.
+                continue;
+            } else if metadata.is_dir() {
+                pending.extend(children(&source)?);
+                Content::Directory
+            } else if metadata.is_file() {
+                copy.bytes += metadata.len();
+                copy.check_size(&root, &path)?;
+                copy.tree.store(&fs::read(&source).map_err(unreadable)?)
+            } else {
+                copy.omitted.push(path);
+                continue;
+            };
+
+            copy.check_size(&root, &path)?;
+            copy.tree.add(path, mode_of(&metadata), content);
+        }
+        Ok(copy)
+    }
+
+    /// Checks that the entry at `path` still fits.
+    fn check_size(&self, root: &Path, path: &str) -> Result<(), String> {
+        let limit = if self.tree.len() >= MAX_ENTRIES {
+            format!("{MAX_ENTRIES} files and directories")
+        } else if self.bytes > MAX_MEBIBYTES << 20 {
+            format!("{MAX_MEBIBYTES} MiB")
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "{} is too large to copy: it exceeds {limit} at {path:?}. Start in a smaller directory, or name its large parts \
+             with --read-only (`read_only` in Rust, `code` in a role)",
+            root.display()
+        ))
+    }
+}
+
+/// Returns whether a path holds a repository's history, installed packages or the output of a build.
+fn is_read_in_place(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    READ_ONLY_NAMES.contains(&&*name)
+        || path.join(ENVIRONMENT_TAG).exists()
+        || (!name.starts_with('.') && path.join(CACHE_TAG).exists())
+}
+
+/// Lists a directory, with the first name last.
+fn children(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let listed = fs::read_dir(directory)
+        .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
+    paths.sort_by(|one, other| other.cmp(one));
+    Ok(paths)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}", path.display())
+}
+
+fn text_of(path: &Path) -> Result<String, String> {
+    path.to_str().map(str::to_owned).ok_or_else(|| format!("the path {path:?} is not UTF-8"))
+}
+
+#[cfg(unix)]
+pub(crate) fn mode_of(metadata: &Metadata) -> u32 {
+    std::os::unix::fs::MetadataExt::mode(metadata) & 0o7777
+}
+
+#[cfg(not(unix))]
+pub(crate) fn mode_of(_: &Metadata) -> u32 {
+    0o755
+}

@@ -1,0 +1,123 @@
+//! The actions, checks and test commands that run on a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use harness::{
+    Violation,
+    guest::{Instruction, TaskId},
+    workload::Requests,
+};
+
+use super::{
+    driver::{Answer, Driver, Route},
+    shell::Shell,
+    task::{ACTION, TaskBody},
+};
+use crate::{
+    launch::node_command::NodeCommand,
+    operations::{Call, OwnOperations, OwnRequest},
+    protocol::Decoded,
+    supervision::Exit,
+};
+
+enum Progress {
+    Command(NodeCommand),
+    Request(Driver<Requests<OwnOperations>>),
+}
+
+struct RunningTask {
+    name: String,
+    progress: Progress,
+}
+
+#[derive(Default)]
+pub(super) struct RunningTasks(BTreeMap<TaskId, RunningTask>);
+
+impl RunningTasks {
+    /// Names them, in sentences of an error.
+    pub(super) fn describe(&self) -> String {
+        let names = BTreeSet::from_iter(self.0.values().map(|task| &task.name));
+        names.iter().map(|name| format!("It runs {name:?}. ")).collect()
+    }
+
+    /// Follows the run's instructions, and reports the tasks that have ended.
+    pub(super) fn advance(
+        &mut self,
+        bodies: &BTreeMap<String, TaskBody>,
+        shell: &mut Shell<'_, '_>,
+    ) -> Result<(), Violation> {
+        while let Some(instruction) = shell.machine.take_instruction() {
+            match instruction {
+                Instruction::Start { id, name, input } => {
+                    let progress = Progress::start(&name, &bodies[&name], input, shell)?;
+                    self.0.insert(id, RunningTask { name, progress });
+                }
+                Instruction::Cancel(id) => {
+                    if let Some(task) = self.0.remove(&id) {
+                        let error = task.progress.cancel(shell);
+                        shell.machine.end_task(id, Err(error));
+                    }
+                }
+            }
+        }
+
+        for (id, mut task) in std::mem::take(&mut self.0) {
+            match task.progress.poll(shell)? {
+                Some(result) => shell.machine.end_task(id, result),
+                None => _ = self.0.insert(id, task),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Progress {
+    fn start(
+        name: &str,
+        body: &TaskBody,
+        input: Vec<u8>,
+        shell: &mut Shell<'_, '_>,
+    ) -> Result<Self, Violation> {
+        match body {
+            TaskBody::Command(line) => {
+                shell.start(&format!("{name:?}"), line, input).map(Self::Command)
+            }
+            TaskBody::Request { port, codec } => {
+                let mut driver = Driver::new(codec.clone(), Route::Port(*port));
+                driver.request(0, OwnRequest(Call::new(ACTION.name)));
+                Ok(Self::Request(driver))
+            }
+        }
+    }
+
+    fn cancel(self, shell: &mut Shell<'_, '_>) -> String {
+        let Self::Command(mut command) = self else { return "there is no reply".into() };
+        shell.kill(&mut command);
+        format!(
+            "the command has not ended in time (`within` for a check, and else `liveness`). {}",
+            command.log.ending()
+        )
+    }
+
+    /// Returns the result, once there is one.
+    fn poll(&mut self, shell: &mut Shell<'_, '_>) -> Result<Option<Result<(), String>>, Violation> {
+        match self {
+            Self::Command(command) => Ok(shell.poll(command)?.map(|exit| match exit {
+                Exit::Code(0) => Ok(()),
+                Exit::Code(_) if command.log.last_line().is_some() => Err(command.log.tail()),
+                _ => Err(format!("the command {exit}. {}", command.log.ending())),
+            })),
+            Self::Request(driver) => {
+                let exchanged = driver.exchange(shell.machine, shell.supervisor);
+                exchanged.map_err(|what| shell.mistake("the program", &what))?;
+
+                Ok(driver.answers.pop().map(|(_, answer)| match answer {
+                    Answer::Reply(Decoded::Ok(_)) => Ok(()),
+                    Answer::Unsent(error)
+                    | Answer::Reply(Decoded::Failed(error) | Decoded::Unknown(error)) => Err(error),
+                    Answer::Reply(_) => Err("the connection has closed".into()),
+                }))
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! A command that runs on a node, with an input, an output and an exit code.
+//!
+//! Set-up steps, jobs, probes, actions, checks, test commands and the operations of a tool are all such commands.
+
+use std::{cell::RefCell, rc::Rc};
+
+use harness::guest::Machine;
+
+use super::{
+    assertions::without_announcements, placeholders::View, program_log::ProgramLog, recipe::Recipe,
+    target::Supervisor,
+};
+use crate::{
+    host::executable::CommandLine,
+    supervision::{Capture, Exit},
+};
+
+pub(crate) struct NodeCommand {
+    capture: Rc<RefCell<Capture>>,
+    pub(crate) log: ProgramLog,
+}
+
+impl NodeCommand {
+    pub(crate) fn start(
+        command: &CommandLine,
+        input: Vec<u8>,
+        recipe: &Recipe,
+        machine: &Machine<'_>,
+        supervisor: &mut Supervisor,
+    ) -> Result<Self, String> {
+        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
+        let process = recipe.process(&command.program, &command.arguments, view)?;
+        if let Some(word) = process.words.iter().find(|word| word.contains('\0')) {
+            return Err(format!("{word:?} has a zero byte, which no command can have"));
+        }
+        Ok(Self { capture: supervisor.spawn(&process, input)?, log: ProgramLog::default() })
+    }
+
+    pub(crate) fn exit(&self) -> Option<Exit> {
+        self.capture.borrow().exit
+    }
+
+    /// Returns the lines that it has written to either output since the last call.
+    pub(crate) fn take_lines(&mut self, machine: &Machine<'_>) -> Vec<String> {
+        let bytes = std::mem::take(&mut self.capture.borrow_mut().log);
+        machine.export_log(&bytes);
+        self.log.extend(&bytes, self.exit().is_some())
+    }
+
+    pub(crate) fn stdout(&self) -> Vec<u8> {
+        without_announcements(&self.capture.borrow().stdout)
+    }
+
+    pub(crate) fn kill(&mut self, supervisor: &mut Supervisor, machine: &Machine<'_>) {
+        let process = self.capture.borrow().process;
+        supervisor.kill_command(process);
+        self.take_lines(machine);
+    }
+}

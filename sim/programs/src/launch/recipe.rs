@@ -1,0 +1,294 @@
+//! The description of a role's program, from which each of its nodes starts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    io,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use harness::guest::{InodeKind, ROOT, Volume};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::placeholders::View;
+use crate::{
+    host::{
+        directory_copy::DirectoryCopy,
+        executable::{CommandLine, search_path},
+    },
+    supervision::{
+        Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES, USER,
+        USER_PROGRAMS,
+    },
+};
+
+const SDK_VARIABLES: [(&str, &str); 2] =
+    [("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_FILE), ("ANTITHESIS_OUTPUT_DIR", SDK_DIRECTORY)];
+
+const DEFAULT_PATH: &str = "/usr/local/bin:/usr/bin:/bin:/usr/sbin";
+
+#[derive(Clone, Debug)]
+pub(crate) enum Contents {
+    Bytes(Vec<u8>),
+    Template(String),
+    Directory(Arc<DirectoryCopy>),
+    /// A link to this path of the host.
+    Code(String),
+}
+
+/// The sign that a program has started.
+#[derive(Clone, Debug)]
+pub(crate) enum Readiness {
+    Listening(u16),
+    Logged(String),
+    /// This command has exited with 0. It is retried until then.
+    Probe(CommandLine),
+    /// The role's own command has exited with 0.
+    Job {
+        command: CommandLine,
+        is_retried: bool,
+    },
+    /// An SDK has reported that the set-up is complete.
+    Announced,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recipe {
+    /// The absolute paths of its executable, and of the one to which it upgrades.
+    pub(crate) executable: Option<String>,
+    pub(crate) upgrade: Option<String>,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) files: BTreeMap<String, Contents>,
+    pub(crate) readiness: Option<Readiness>,
+    pub(crate) start_limit: Duration,
+    pub(crate) allows_exit: bool,
+    pub(crate) setup: Vec<CommandLine>,
+    /// All commands that may run beside the program. The host's files that they name must be visible.
+    pub(crate) commands: Vec<CommandLine>,
+    pub(crate) forbidden_logs: Vec<String>,
+    pub(crate) accepts_assertions: bool,
+}
+
+impl Recipe {
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let is_invalid = |path: &&String| {
+            path.strip_suffix('/')
+                .unwrap_or(path)
+                .split('/')
+                .any(|name| ["", ".", ".."].contains(&name))
+        };
+        if let Some(path) = self.files.keys().find(is_invalid) {
+            return Err(format!(
+                "the file {path:?} must have a plain path within the node's directory"
+            ));
+        }
+
+        let mut texts =
+            self.arguments.iter().chain(self.environment.keys()).chain(self.environment.values());
+        if let Some(text) = texts.find(|text| text.contains('\0')) {
+            return Err(format!("{text:?} has a zero byte, which no command can have"));
+        }
+
+        if self.accepts_assertions { self.validate_sdk_variables() } else { Ok(()) }
+    }
+
+    /// Rejects the variables with which an SDK would drop assertions silently.
+    fn validate_sdk_variables(&self) -> Result<(), String> {
+        if let Some((name, _)) =
+            SDK_VARIABLES.iter().find(|(name, _)| self.environment.contains_key(*name))
+        {
+            return Err(format!("it sets {name}, so its assertions would not be checked"));
+        }
+
+        let Some(path) = self.environment.get("ANTITHESIS_ASSERTION_CATALOG") else {
+            return Ok(());
+        };
+        let in_node = Path::new(ROOT).join(path);
+        let is_copied =
+            self.files.keys().any(|file| in_node.starts_with(Path::new(ROOT).join(file)));
+        let may_be_made = !self.setup.is_empty() && in_node.starts_with(ROOT);
+        if is_copied || may_be_made || in_node.exists() {
+            return Ok(());
+        }
+        Err(format!(
+            "its nodes have no catalog at {path:?}; for a file beside the test, start with `{{here}}/`"
+        ))
+    }
+
+    /// Writes the initial files to a new volume.
+    pub(crate) fn install(&self, volume: &Volume, view: View<'_>) -> Result<(), String> {
+        for (path, contents) in &self.files {
+            let installed = match contents {
+                Contents::Bytes(bytes) => volume.install(path, bytes),
+                Contents::Directory(copy) => {
+                    let directory = format!("{path}/");
+                    volume.install(&directory, &[]).and_then(|()| {
+                        copy.tree.install(volume, &directory).map_err(io::Error::other)
+                    })
+                }
+                Contents::Code(target) => install_link(volume, path, target),
+                Contents::Template(text) => {
+                    let text = view
+                        .expand(text)
+                        .map_err(|error| format!("in the file {path}: {error}"))?;
+                    volume.install(path, text.as_bytes())
+                }
+            };
+            installed.map_err(|error| format!("failed to create the file {path}: {error}"))?;
+        }
+        Ok(())
+    }
+
+    /// Returns a hash of its arguments, its environment, its files and its other commands.
+    pub(crate) fn fingerprint(&self, executables: &impl Debug) -> u64 {
+        let Self { arguments, environment, .. } = self;
+        let mut plain = BTreeMap::new();
+        let mut rest = String::new();
+        for (path, contents) in &self.files {
+            match contents {
+                Contents::Directory(copy) => rest += &format!(" {path} {}", copy.tree.hash()),
+                Contents::Code(_) => rest += &format!(" {path}"),
+                Contents::Bytes(_) | Contents::Template(_) => _ = plain.insert(path, contents),
+            }
+        }
+
+        rest.extend(self.commands.iter().map(|it| format!(" {} {:?}", it.hash, it.arguments)));
+        xxh3_64(format!("{executables:?} {arguments:?} {environment:?} {plain:?}{rest}").as_bytes())
+    }
+
+    /// Iterates over the shims that its commands name. pyenv, rbenv, asdf and mise all keep theirs in a directory of that name.
+    pub(crate) fn shims(&self) -> impl Iterator<Item = &String> {
+        let of_commands =
+            self.commands.iter().flat_map(|it| it.program.iter().chain(&it.arguments));
+        let words = of_commands.chain(&self.executable).chain(&self.arguments);
+        words.filter(|path| path.rsplit('/').nth(1) == Some("shims"))
+    }
+
+    /// Iterates over the paths of its code on the host.
+    fn code(&self) -> impl Iterator<Item = &String> {
+        self.files.values().filter_map(|contents| match contents {
+            Contents::Code(path) => Some(path),
+            _ => None,
+        })
+    }
+
+    /// Describes a process of a node, with the placeholders of its arguments and variables replaced.
+    pub(crate) fn process(
+        &self,
+        program: &[String],
+        arguments: &[String],
+        view: View<'_>,
+    ) -> Result<ProcessArguments, String> {
+        let mut words = program.to_vec();
+        for argument in arguments {
+            words.push(view.expand(argument)?);
+        }
+
+        let directory = program[0].rsplit_once('/').map_or("", |(directory, _)| directory);
+        let mut environment = BTreeMap::from([
+            ("HOME", ROOT.to_owned()),
+            ("LANG", "C.UTF-8".into()),
+            ("PATH", format!("{DEFAULT_PATH}:{directory}:{USER_PROGRAMS}")),
+            ("TZ", "UTC".into()),
+            ("USER", USER.into()),
+        ]);
+        if self.accepts_assertions {
+            environment.extend(SDK_VARIABLES.map(|(name, value)| (name, value.into())));
+        }
+
+        // Python would cache a module's bytecode beside its link, where a power failure can tear it.
+        if self.code().next().is_some() {
+            environment.insert("PYTHONDONTWRITEBYTECODE", "1".into());
+        }
+        for (name, value) in &self.environment {
+            environment.insert(name, view.expand(value)?);
+        }
+
+        let environment =
+            environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        Ok(ProcessArguments { words, environment })
+    }
+
+    /// Describes one start of a node.
+    pub(crate) fn launch(
+        &self,
+        view: View<'_>,
+        seed: u64,
+        is_upgraded: bool,
+    ) -> Result<Launch, String> {
+        let executable = self.upgrade.as_ref().filter(|_| is_upgraded).or(self.executable.as_ref());
+        let program =
+            executable.map(|path| self.process(std::slice::from_ref(path), &self.arguments, view));
+
+        Ok(Launch {
+            program: program.transpose()?,
+            host_paths: self.host_paths(executable),
+            seed,
+            scheduler_seed: seed,
+            min_sleep: Duration::ZERO,
+            node: view.node,
+            hosts: view.hosts.to_vec(),
+            roles: view.roles.to_vec(),
+            host_reads: None,
+            prefix_cache: None,
+            cpu_account: None,
+            core_prefix: None,
+            lookups: None,
+            read_only: self.code().cloned().collect(),
+            accepts_assertions: self.accepts_assertions,
+            mode: Mode::Server,
+        })
+    }
+
+    /// Returns the entries of the host's temporary directories that its commands, variables and files name.
+    fn host_paths(&self, executable: Option<&String>) -> Vec<String> {
+        let mut paths = search_path();
+        for program in self.commands.iter().flat_map(|it| &it.program).chain(executable) {
+            paths.push(program.into());
+            paths.extend(std::fs::canonicalize(program));
+        }
+
+        let mut texts = Vec::from_iter(self.arguments.iter().chain(self.environment.values()));
+        texts.extend(self.commands.iter().flat_map(|it| &it.arguments));
+        for contents in self.files.values() {
+            match contents {
+                Contents::Bytes(_) => {}
+                Contents::Template(text) => texts.push(text),
+                Contents::Directory(copy) => paths.extend(copy.shown.iter().map(Into::into)),
+                Contents::Code(path) => paths.push(path.into()),
+            }
+        }
+
+        let mut entries =
+            BTreeSet::from_iter(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
+        entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
+        entries.into_iter().collect()
+    }
+}
+
+fn install_link(volume: &Volume, path: &str, target: &str) -> io::Result<()> {
+    if let Some(end) = path.rfind('/') {
+        volume.install(&path[..=end], &[])?;
+    }
+    volume.install_inode(path, InodeKind::Symlink(target.into()), &[], 0)?;
+    volume.settle();
+    Ok(())
+}
+
+/// Returns the existing entries of the temporary directories in which the paths of a text are.
+fn temporary_entries(text: &str) -> Vec<String> {
+    let is_separator = |character: char| character.is_whitespace() || "=:,;\"'".contains(character);
+    text.split(is_separator).chain([text]).filter_map(temporary_entry).collect()
+}
+
+/// Returns the existing entry of a temporary directory in which a path is.
+pub(crate) fn temporary_entry(path: &str) -> Option<String> {
+    let directory = TEMPORARY_DIRECTORIES
+        .iter()
+        .find(|directory| path.starts_with(&format!("{directory}/")))?;
+    let name = path[directory.len() + 1..].split('/').next().filter(|name| !name.is_empty())?;
+    Some(format!("{directory}/{name}")).filter(|entry| Path::new(entry).exists())
+}

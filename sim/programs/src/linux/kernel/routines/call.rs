@@ -1,0 +1,164 @@
+//! The ways in which a call waits and ends.
+
+use libc::EINTR;
+use nix::errno::Errno;
+
+use crate::linux::{
+    abi::{Argument as _, Fd, Id, MsgFlags, OFlag, SaFlags, SignalSet, Timespec, UserPtr},
+    kernel::{
+        clock::TIMER_SLACK_NS,
+        file::{description::Description, interface::Direction},
+        state::Kernel,
+        threads::thread::{FutexKey, Progress, Wait},
+    },
+    platform::Cause,
+};
+
+/// The way in which an attempt at a call ends, unless it fails.
+pub(crate) enum Reply {
+    /// The call returns this result.
+    Value(i64),
+    /// The thread waits, and its call is not finished.
+    Park(Wait),
+    /// The real kernel makes the call.
+    Pass,
+    /// The call does not return.
+    Never,
+}
+
+/// The result of one attempt at a call.
+pub(crate) type Outcome = Result<Reply, Errno>;
+pub(crate) const OK: Outcome = Ok(Reply::Value(0));
+
+/// Returns the outcome of a call that succeeds with a number.
+pub(crate) fn value(number: impl TryInto<i64>) -> Outcome {
+    number.try_into().map(Reply::Value).map_err(|_| Errno::EOVERFLOW)
+}
+
+impl Kernel {
+    pub(crate) fn progress(&mut self) -> &mut Progress {
+        &mut self.threads.thread().progress
+    }
+
+    /// Parks the current thread, for at most `timeout` nanoseconds from its first attempt. After that the call ends
+    /// with `on_timeout`.
+    pub(crate) fn wait(
+        &mut self,
+        wait: Wait,
+        timeout: Option<u64>,
+        on_timeout: Outcome,
+    ) -> Outcome {
+        let now = self.clock.now();
+        let progress = &mut self.threads.thread().progress;
+        if timeout == Some(0) || progress.deadline.is_some_and(|at| at <= now) {
+            return on_timeout;
+        }
+
+        // With coarse timers, timeouts end together at a tick. That saves the wake-ups of a runtime that rounds them down.
+        let tick = if matches!(wait, Wait::Sleep | Wait::Disk) { 1 } else { self.min_sleep.max(1) };
+
+        // Only the first attempt sets the deadline, so a wake-up that changes nothing does not extend the timeout.
+        let deadline = timeout.map(|timeout| timeout.saturating_add(now + TIMER_SLACK_NS));
+        let deadline = deadline.map(|at| at.checked_next_multiple_of(tick).unwrap_or(at));
+        progress.deadline = progress.deadline.or(deadline).map(|at| self.clock.wake_at(at));
+        Ok(Reply::Park(wait))
+    }
+
+    /// Waits for a description that is not ready, unless the call must not.
+    pub(crate) fn block(
+        &mut self,
+        description: &Description,
+        direction: Direction,
+        flags: MsgFlags,
+    ) -> Outcome {
+        // A call that cannot wait, or times out, still reports the bytes that it has moved.
+        let transferred = self.progress().transferred;
+        let unfinished = if transferred > 0 { value(transferred) } else { Err(Errno::EAGAIN) };
+        if description.flags().contains(OFlag::O_NONBLOCK) || flags.contains(MsgFlags::MSG_DONTWAIT)
+        {
+            return unfinished;
+        }
+
+        self.hold_first_argument();
+        self.wait(Wait::Change, description.file().timeout(direction), unfinished)
+    }
+
+    /// Keeps the description of the call's first argument open until the call ends.
+    pub(crate) fn hold_first_argument(&mut self) {
+        let fd = Fd::from_register(self.threads.thread().tracee.call().arguments[0]);
+        self.threads.thread().held = self.description(fd).ok().map(|description| (fd, description));
+    }
+
+    /// Replaces the thread's mask for as long as its call waits, unless the address is null.
+    pub(crate) fn set_wait_mask(&mut self, mask: UserPtr<SignalSet>) -> Result<(), Errno> {
+        self.progress().wait_mask = self.load_optional(mask)?;
+        Ok(())
+    }
+
+    /// Fails the current call as one that is not supported, and reports it.
+    pub(crate) fn refuse_call(&mut self) -> Outcome {
+        let name = self.threads.thread().tracee.call().name();
+        self.recorder.refuse(format_args!("the system call {name}"), Errno::ENOSYS)
+    }
+
+    /// Records the current call, whose result the supervisor will not see.
+    pub(crate) fn record_call(&mut self) {
+        let call = self.threads.thread().tracee.call();
+        self.recorder.record_call(self.threads.thread_id(), self.clock.now(), &call, 0);
+        self.trace_result(self.threads.thread_id(), None);
+    }
+
+    /// Ends a thread's call, unless that has ended the thread. `is_poll` is whether it has only polled.
+    pub(crate) fn end_call(&mut self, id: Id, result: i64, is_poll: bool) {
+        if let Some(thread) = self.threads.find_thread(id) {
+            self.recorder.record_call(id, self.clock.now(), &thread.tracee.call(), result);
+            self.trace_result(id, Some(result));
+            self.threads.end_call(id, result, is_poll);
+        }
+    }
+
+    /// Ends the call in which a thread has waited.
+    pub(crate) fn end_wait(&mut self, id: Id, result: i64) {
+        self.end_call(id, result, false);
+    }
+
+    /// Wakes up to `limit` waiters, which the seed chooses, and returns their number.
+    pub(crate) fn wake_futex(&mut self, futex: FutexKey, mask: u32, limit: usize) -> usize {
+        let mut waiters = self.threads.futex_waiters(futex, mask);
+
+        // A waiter's call ends here. Another attempt would park it again if the word has not changed.
+        let count = waiters.len().min(limit);
+        for _ in 0..count {
+            let id = waiters.swap_remove(self.threads.draw_index(waiters.len()));
+            self.end_wait(id, 0);
+        }
+        count
+    }
+
+    /// Lets a signal come before the current thread's call, or end its wait. Returns whether one did.
+    pub(crate) fn interrupt_call(&mut self, is_restartable: bool) -> bool {
+        let Progress { parked, deadline, transferred, remaining, .. } = *self.progress();
+        if parked == Some(Wait::Disk) {
+            return false;
+        }
+
+        let Some(delivery) = self.threads.accept_signal(&mut self.recorder) else { return false };
+        let restarts =
+            is_restartable && delivery.action.has_flag(SaFlags::SA_RESTART) && deadline.is_none();
+
+        if transferred > 0 {
+            // A transfer that has moved some bytes returns their number, as on Linux.
+            self.end_wait(self.threads.thread_id(), transferred as i64);
+        } else if parked.is_some() && !restarts {
+            // Only a call that has waited can be interrupted. One that has not yet done so comes after the handler.
+            let rest = deadline.unwrap_or(0).saturating_sub(self.clock.now());
+            let _ = self.store_optional(remaining, &Timespec::from_nanos(rest));
+            self.end_wait(self.threads.thread_id(), -i64::from(EINTR));
+        } else {
+            self.threads.restart_call();
+        }
+
+        self.deliver(&delivery, Cause::Sent);
+        true
+    }
+}

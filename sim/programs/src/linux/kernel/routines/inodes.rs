@@ -1,0 +1,84 @@
+//! The files that a program may change, and their creation.
+
+use harness::guest::{InodeKind, ROOT};
+use libc::mode_t;
+use nix::errno::Errno;
+
+use super::system_files::without_numbers;
+use crate::linux::{
+    abi::{AccessFlags, errno_of},
+    kernel::{
+        fs::{
+            namespace::{Location, OwnFile, OwnPath},
+            status::Status,
+        },
+        state::Kernel,
+    },
+};
+
+/// Requires that names may be added to the directory of a path, and removed from it.
+pub(crate) fn check_parent(path: &OwnPath) -> Result<(), Errno> {
+    Status::at(&path.parent())?.check_access(AccessFlags::W_OK)
+}
+
+impl Kernel {
+    /// Requires a location that the program may change, and reports any other.
+    pub(crate) fn require_own(&mut self, location: Location) -> Result<OwnPath, Errno> {
+        match location {
+            Location::Own(own) => Ok(own),
+            Location::Host(path) if self.namespace.is_overlaid(&path) => {
+                self.recorder.check_change(self.namespace.copy_up(&path))
+            }
+            Location::Host(path) => self.refuse_change(&path),
+            Location::System(path) => self.refuse_change(&without_numbers(&path)),
+        }
+    }
+
+    fn refuse_change(&mut self, path: &str) -> Result<OwnPath, Errno> {
+        // Python tries once for each module, and does without.
+        if path.contains("/__pycache__") {
+            return self.recorder.refuse(
+                "a change to Python's bytecode on the host, so each start compiles it",
+                Errno::EROFS,
+            );
+        }
+
+        self.recorder
+            .refuse(format_args!("a change to {path}, which is outside {ROOT}"), Errno::EROFS)
+    }
+
+    /// Requires a name that is not in use, and that the program may add.
+    pub(crate) fn require_free(&mut self, location: Location) -> Result<OwnPath, Errno> {
+        match self.status_at(&location) {
+            Ok(_) => return Err(Errno::EEXIST),
+            Err(Errno::ENOENT) => {}
+            Err(error) => return Err(error),
+        }
+
+        let own = self.require_own(location)?;
+        check_parent(&own)?;
+        Ok(own)
+    }
+
+    /// Opens a file that exists, and that the program may change.
+    pub(crate) fn open_own(&mut self, location: Location) -> Result<OwnFile, Errno> {
+        self.status_at(&location)?;
+        self.require_own(location)?.open()
+    }
+
+    pub(crate) fn create_inode(
+        &mut self,
+        location: Location,
+        kind: InodeKind,
+        mode: mode_t,
+    ) -> Result<OwnFile, Errno> {
+        let own = self.require_free(location)?;
+        let umask =
+            if matches!(kind, InodeKind::Symlink(_)) { 0 } else { self.threads.process().umask };
+
+        let inode = self.recorder.check_change(own.volume.create(&own.path, kind))?;
+        inode.set_mode(mode & 0o7777 & !umask).map_err(errno_of)?;
+        own.parent().open()?.mark_modified()?;
+        own.open()
+    }
+}

@@ -1,0 +1,117 @@
+//! The loading of programs, and the exits and signals that end processes.
+
+use libc::{SI_KERNEL, SIGKILL, SIGSEGV, c_int};
+use nix::errno::Errno;
+
+use crate::linux::{
+    abi::{Id, MAX_DATA_BYTES, PathPtr, SignalInfo, UserPtr},
+    kernel::{state::Kernel, threads::process::Process},
+    platform::{Cause, Delivery, FatalSignal},
+};
+
+impl Kernel {
+    /// Executes a file of the host in the current process, which must have one thread.
+    pub(crate) fn execute(
+        &mut self,
+        path: &str,
+        arguments: UserPtr<PathPtr>,
+        environment: UserPtr<PathPtr>,
+    ) -> Result<(), Errno> {
+        let (thread, process) = self.threads.thread_and_process();
+        let program = thread.tracee.execute(path, arguments, environment)?;
+        thread.leave_call();
+        thread.exit_futex = UserPtr::NULL;
+        thread.robust_list = UserPtr::NULL;
+        thread.attributes.name_after(path);
+        if process.memory.has_shadow_memory() {
+            thread.tracee.limit_data(MAX_DATA_BYTES)?;
+        }
+
+        thread.tracee.write(program.random_bytes.address(), &self.entropy.bytes(16))?;
+        if !program.traps_cpuid {
+            self.recorder
+                .report("this processor cannot trap CPUID, so a program may find and use RDRAND");
+        }
+        process.replace_program(program);
+
+        for fd in process.descriptors.select(|_, descriptor| descriptor.closes_on_exec) {
+            self.close(fd)?;
+        }
+        self.release_vfork_parent(self.threads.process_id());
+        Ok(())
+    }
+
+    /// Ends a process with a wait status.
+    pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
+        self.abandon_shared_mutexes(id);
+        let is_of_command = self.threads.find_process(id).is_some_and(|it| it.command.is_some());
+        let signals = self.threads.end_process(id, status);
+        self.machine.semaphores.undo(Some(id));
+        self.locks.release(id, None);
+        self.release_vfork_parent(id);
+        self.threads.notify();
+
+        for (target, info) in signals {
+            self.signal_process(target, info);
+        }
+
+        if is_of_command {
+            return self.recorder.record_command_exit(id, status);
+        }
+
+        // A server that detaches from its launcher outlives the first process.
+        let is_detached = status == 0 && !self.recorder.is_command();
+        if self.threads.processes_of(None).is_empty()
+            || id == self.threads.first_id() && !is_detached
+        {
+            self.recorder.record_exit(status);
+        }
+    }
+
+    fn release_vfork_parent(&mut self, child: Id) {
+        if let Some(parent) = self.threads.vfork_parent(child) {
+            self.end_wait(parent, child.into());
+        }
+    }
+
+    /// Sends a signal that any thread of a process may accept.
+    pub(crate) fn signal_process(&mut self, id: Id, info: SignalInfo) {
+        if !self.threads.find_process(id).is_some_and(Process::is_running) {
+            return;
+        }
+
+        if info.number == SIGKILL {
+            self.end_process(id, SIGKILL);
+        } else {
+            self.threads.queue_for_process(id, info);
+        }
+    }
+
+    /// Sends a signal that only this thread may accept.
+    pub(crate) fn signal_thread(&mut self, id: Id, info: SignalInfo) {
+        match self.threads.find_thread(id) {
+            Some(thread) if info.number == SIGKILL => self.end_process(thread.process(), SIGKILL),
+            _ => self.threads.queue_for_thread(id, info),
+        }
+    }
+
+    /// Makes the current thread run the handler of a signal next. Without one, the signal ends the process.
+    pub(super) fn deliver(&mut self, delivery: &Delivery, cause: Cause) {
+        if !delivery.action.has_handler() {
+            self.end_by_signal(FatalSignal { info: delivery.info, cause });
+        } else if self.threads.thread().tracee.enter_handler(delivery, cause).is_err() {
+            self.end_by_bad_frame();
+        }
+    }
+
+    /// Ends the current process, because the frame of a signal's handler cannot be written or read.
+    pub(crate) fn end_by_bad_frame(&mut self) {
+        let info = SignalInfo::new(SIGSEGV, SI_KERNEL, 0);
+        self.end_by_signal(FatalSignal { info, cause: Cause::Sent });
+    }
+
+    fn end_by_signal(&mut self, signal: FatalSignal) {
+        self.dump_core(signal);
+        self.end_process(self.threads.process_id(), signal.info.number);
+    }
+}

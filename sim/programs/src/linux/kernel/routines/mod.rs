@@ -1,0 +1,14 @@
+//! The routines that involve several subsystems. They hold no state, and act for the current thread.
+
+pub(crate) mod call;
+mod cores;
+mod descriptors;
+mod execution;
+pub(crate) mod inodes;
+mod lifecycle;
+pub(crate) mod paths;
+mod process_files;
+mod robust_mutexes;
+pub(crate) mod system_files;
+mod tracing;
+pub(crate) mod user_memory;

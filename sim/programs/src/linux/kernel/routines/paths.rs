@@ -1,0 +1,222 @@
+//! The resolution of the paths that a program names, and the files at them.
+
+use harness::guest::InodeKind;
+use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
+use nix::errno::Errno;
+
+use super::system_files::SystemFile;
+use crate::linux::{
+    abi::{AtFlags, Fd, PathPtr, errno_of},
+    kernel::{
+        file::directory::Directory,
+        fs::{
+            namespace::Location,
+            status::{Entry, Status, inode_number_of},
+        },
+        state::Kernel,
+    },
+};
+
+/// The maximum number of symbolic links in a path, as on Linux.
+const MAX_LINKS: usize = 40;
+
+/// The treatment of a symbolic link that is the last component of a path.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum LastLink {
+    Follow,
+    Keep,
+}
+
+impl From<AtFlags> for LastLink {
+    fn from(flags: AtFlags) -> Self {
+        if flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW) { Self::Keep } else { Self::Follow }
+    }
+}
+
+/// The end of a path, as the program has written it.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Ending {
+    Name,
+    Slash,
+    Dot,
+    DotDot,
+}
+
+impl Kernel {
+    /// Returns the path of an open directory.
+    pub(crate) fn directory_path(&mut self, fd: Fd) -> Result<String, Errno> {
+        let description = self.description(fd)?;
+        description.downcast::<Directory>().ok_or(Errno::ENOTDIR)?;
+        description.path()?.ok_or(Errno::ENOTDIR)
+    }
+
+    /// Resolves a path in the program's memory, relative to a directory.
+    pub(crate) fn locate(
+        &mut self,
+        directory: Fd,
+        path: PathPtr,
+        last_link: LastLink,
+    ) -> Result<Location, Errno> {
+        let path = self.load_path(path)?;
+        self.resolve(directory, &path, last_link)
+    }
+
+    /// Resolves a name that a call adds or removes. Its last component is not followed, even before a slash.
+    pub(crate) fn locate_name(
+        &mut self,
+        directory: Fd,
+        path: PathPtr,
+    ) -> Result<(Location, Ending), Errno> {
+        let path = self.load_path(path)?;
+        let trimmed = path.trim_end_matches('/');
+        let ending = match trimmed.rsplit('/').next() {
+            Some(".") => Ending::Dot,
+            Some("..") => Ending::DotDot,
+            _ if path.ends_with('/') => Ending::Slash,
+            _ => Ending::Name,
+        };
+
+        let path = if trimmed.is_empty() { &path } else { trimmed };
+        Ok((self.resolve(directory, path, LastLink::Keep)?, ending))
+    }
+
+    fn location_of(&self, resolved: &str) -> Location {
+        self.namespace.location_of(if resolved.is_empty() { "/" } else { resolved })
+    }
+
+    /// Resolves a path. Its last component need not exist.
+    pub(crate) fn resolve(
+        &mut self,
+        directory: Fd,
+        path: &str,
+        last_link: LastLink,
+    ) -> Result<Location, Errno> {
+        let start = match path.chars().next() {
+            None => return Err(Errno::ENOENT),
+            Some('/') => String::new(),
+            Some(_) if directory == Fd::WORKING_DIRECTORY => {
+                self.threads.process().directory.absolute()?
+            }
+            Some(_) => self.directory_path(directory)?,
+        };
+        let components = |path: &str| {
+            Vec::from_iter(path.rsplit('/').filter(|name| !name.is_empty()).map(str::to_owned))
+        };
+
+        // `resolved` has no links, so `..` may simply drop its last name. `remaining` is a stack, with the next name on
+        // top.
+        let mut resolved = start.trim_end_matches('/').to_owned();
+        let mut location = self.location_of(&resolved);
+        let mut remaining = components(path);
+        let mut links = 0;
+        while let Some(name) = remaining.pop() {
+            // The host checks its own directories when the entire path is used.
+            if matches!(location, Location::Own(_)) || name == "." || name == ".." {
+                self.status_at(&location)?.check_searchable()?;
+            }
+
+            let parent = resolved.len();
+            match name.as_str() {
+                "." => {}
+                ".." => resolved.truncate(resolved.rfind('/').unwrap_or(0)),
+                _ => resolved.extend(["/", &name]),
+            }
+            location = self.location_of(&resolved);
+
+            // A trailing slash follows even the last link.
+            if remaining.is_empty() && last_link == LastLink::Keep && !path.ends_with('/') {
+                break;
+            }
+
+            // A link's target takes the place of its name, and is resolved in turn.
+            let Some(target) = self.link_target(&location) else { continue };
+            links += 1;
+            if links > MAX_LINKS {
+                return Err(Errno::ELOOP);
+            }
+            resolved.truncate(if target.starts_with('/') { 0 } else { parent });
+            location = self.location_of(&resolved);
+            remaining.extend(components(&target));
+        }
+
+        // A trailing slash also demands a directory.
+        if path.ends_with('/')
+            && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
+        {
+            return Err(Errno::ENOTDIR);
+        }
+        Ok(location)
+    }
+
+    /// Returns the target of a symbolic link, or `None` for anything else.
+    pub(crate) fn link_target(&mut self, location: &Location) -> Option<String> {
+        match location {
+            Location::Own(own) => match own.volume.status(&own.path).ok()?.kind {
+                InodeKind::Symlink(target) => Some(target),
+                _ => None,
+            },
+            Location::Host(path) => self.namespace.host().link_target(path),
+            Location::System(path) => match self.system_file(path)? {
+                SystemFile::Link(target) => Some(target),
+                _ => None,
+            },
+        }
+    }
+
+    /// Describes a location, without following it.
+    pub(crate) fn status_at(&mut self, location: &Location) -> Result<Status, Errno> {
+        let path = match location {
+            Location::Own(own) => return Status::at(own),
+            Location::Host(path) => {
+                return Ok(Status::host(
+                    path,
+                    &self.namespace.host().status(path).map_err(errno_of)?,
+                ));
+            }
+            Location::System(path) => path,
+        };
+
+        let made_up = |mode, length| Ok(Status::made_up(inode_number_of(path), mode, length));
+        match self.system_file(path).ok_or(Errno::ENOENT)? {
+            SystemFile::Text(text) => made_up(S_IFREG | 0o444, text.len()),
+            SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
+            SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
+            SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
+            SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
+            SystemFile::Descriptor(fd) => self.description(fd)?.status(),
+        }
+    }
+
+    /// Lists a directory. The order of the host's is by name, and that of the node's own is the seed's choice.
+    pub(crate) fn entries_of(&mut self, location: &Location) -> Result<Vec<Entry>, Errno> {
+        let own_status = self.status_at(location)?;
+        let mut entries = vec![own_status.entry(".".into()), own_status.entry("..".into())];
+
+        let mut names: Vec<String> = match location {
+            Location::Own(own) => {
+                let listed = own.volume.list(&own.path).map_err(errno_of)?.into_iter();
+                entries.extend(listed.map(|(name, status)| {
+                    Status::own(own.mount, &own.volume, &status).entry(name)
+                }));
+                return Ok(entries);
+            }
+            Location::Host(path) => {
+                Vec::from_iter(self.namespace.list_host(path).map_err(errno_of)?)
+            }
+            Location::System(path) => match self.system_file(path) {
+                Some(SystemFile::Directory(names)) => names,
+                _ => Vec::new(),
+            },
+        };
+
+        names.sort();
+        let directory = location.absolute();
+        for name in names {
+            let child =
+                self.namespace.location_of(&format!("{}/{name}", directory.trim_end_matches('/')));
+            let status = self.status_at(&child).unwrap_or(Status::made_up(1, 0, 0));
+            entries.push(status.entry(name));
+        }
+        Ok(entries)
+    }
+}

@@ -1,0 +1,197 @@
+//! The files of `/proc`, `/sys`, `/dev` and `/etc` that would reveal the host.
+
+use harness::guest::ROOT;
+use libc::{CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_REALTIME};
+use zerocopy::IntoBytes as _;
+
+use crate::{
+    linux::{
+        abi::{CORES, Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
+        kernel::{
+            file::device::Device,
+            fs::namespace::{SDK_LIBRARY, within},
+            state::Kernel,
+        },
+    },
+    supervision::{SDK_DIRECTORY, SDK_FILE, USER, USER_PROGRAMS},
+};
+
+/// The names in `/proc` that depend on the kernel's configuration or on the moment, so that programs expect them to be
+/// missing.
+const OPTIONAL_NAMES: [&str; 14] = [
+    "attr",
+    "cgroup",
+    "cgroups",
+    "coredump_filter",
+    "crypto",
+    "fd",
+    "io",
+    "loginuid",
+    "numa_maps",
+    "pressure",
+    "smaps",
+    "smaps_rollup",
+    "task",
+    "xen",
+];
+
+pub(crate) enum SystemFile {
+    Text(String),
+    Directory(Vec<String>),
+    Link(String),
+    Device(Device),
+    SdkOutput,
+    /// A descriptor of the process that has no path.
+    Descriptor(Fd),
+}
+
+pub(super) fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
+    SystemFile::Directory(names.into_iter().map(|name| name.to_string()).collect())
+}
+
+/// Replaces the ids in a path, so that one report covers all threads and processes.
+pub(super) fn without_numbers(path: &str) -> String {
+    let names = path.split('/').map(|name| if name.parse::<Id>().is_ok() { "N" } else { name });
+    Vec::from_iter(names).join("/")
+}
+
+/// Formats 16 bytes as a UUID of version 4.
+fn uuid(bytes: &[u8]) -> String {
+    let hex = data_encoding::HEXLOWER.encode(bytes);
+    format!("{}-{}-4{}-8{}-{}\n", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
+}
+
+/// Returns the files that are the same for every node.
+fn fixed_file(path: &str) -> Option<SystemFile> {
+    let memory_kib = MEMORY_BYTES >> 10;
+    let free_kib = memory_kib / 2;
+    let for_each_core = |line: fn(u64) -> String| (0..CORES).map(line).collect::<String>();
+
+    Some(SystemFile::Text(match path {
+        "/dev" => return Some(directory(["fd", "null", "random", "shm", "urandom", "zero"])),
+        "/dev/null" => return Some(SystemFile::Device(Device::Null)),
+        "/dev/zero" => return Some(SystemFile::Device(Device::Zero)),
+        "/dev/random" | "/dev/urandom" => return Some(SystemFile::Device(Device::Random)),
+        "/dev/fd" => return Some(SystemFile::Link("/proc/self/fd".into())),
+        "/dev/stdin" => return Some(SystemFile::Link("fd/0".into())),
+        "/dev/stdout" => return Some(SystemFile::Link("fd/1".into())),
+        "/dev/stderr" => return Some(SystemFile::Link("fd/2".into())),
+        "/sys" => return Some(directory(["devices"])),
+        "/sys/devices/system/cpu" => {
+            return Some(directory((0..CORES).map(|core| format!("cpu{core}"))));
+        }
+
+        "/etc/passwd" => {
+            format!("root:x:0:0::/root:/bin/sh\n{USER}:x:{USER_ID}:{USER_ID}::{ROOT}:/bin/sh\n")
+                + "nobody:x:65534:65534::/:/bin/false\n"
+        }
+        "/etc/group" => format!("root:x:0:\n{USER}:x:{USER_ID}:\nnogroup:x:65534:\n"),
+        "/etc/nsswitch.conf" => {
+            "passwd: files\ngroup: files\nhosts: files\nservices: files\nprotocols: files\n".into()
+        }
+        "/etc/host.conf" => "multi on\n".into(),
+        "/etc/resolv.conf" => "nameserver 127.0.0.1\n".into(),
+        "/etc/timezone" => "Etc/UTC\n".into(),
+        "/etc/mtab" | "/proc/mounts" => {
+            format!("/dev/sda / ext4 ro 0 0\n/dev/sdb {ROOT} ext4 rw 0 0\n")
+        }
+
+        "/proc/cpuinfo" => for_each_core(|core| {
+            format!("processor\t: {core}\nmodel name\t: simulated\ncpu MHz\t\t: 1000.000\n\n")
+        }),
+
+        "/proc/meminfo" => format!(
+            "MemTotal: {memory_kib} kB\nMemFree: {free_kib} kB\nMemAvailable: {free_kib} kB\nBuffers: 0 kB\nCached: 0 kB\n\
+             SwapTotal: 0 kB\nSwapFree: 0 kB\n"
+        ),
+        "/proc/loadavg" => "0.00 0.00 0.00 1/1 1\n".into(),
+        "/proc/version" => "Linux version 6.1.0\n".into(),
+        "/proc/net/if_inet6" => "00000000000000000000000000000001 01 80 10 80       lo\n".into(),
+        "/proc/filesystems" => "\text4\nnodev\tproc\nnodev\ttmpfs\n".into(),
+        "/proc/sys/kernel/osrelease" => "6.1.0\n".into(),
+        "/proc/sys/kernel/ngroups_max" => "65536\n".into(),
+        "/proc/sys/kernel/cap_last_cap" => "40\n".into(),
+        "/proc/sys/kernel/pid_max" => "4194304\n".into(),
+        "/proc/sys/fs/pipe-max-size" => "1048576\n".into(),
+        "/proc/sys/net/ipv4/ip_local_port_range" => "32768\t60999\n".into(),
+        "/proc/sys/fs/file-max" => format!("{MAX_DESCRIPTORS}\n"),
+        "/proc/sys/net/core/somaxconn" => "4096\n".into(),
+        "/proc/sys/vm/overcommit_memory" => "1\n".into(),
+        "/proc/sys/vm/max_map_count" => "262144\n".into(),
+        "/sys/devices/system/cpu/online"
+        | "/sys/devices/system/cpu/possible"
+        | "/sys/devices/system/cpu/present" => {
+            format!("0-{}\n", CORES - 1)
+        }
+        _ => return None,
+    }))
+}
+
+impl Kernel {
+    /// Returns the made-up file at a resolved path, if there is one.
+    pub(crate) fn system_file(&mut self, path: &str) -> Option<SystemFile> {
+        let text = |text| Some(SystemFile::Text(text));
+        match path {
+            SDK_DIRECTORY => self.recorder.accepts_assertions.then(|| directory(["sdk.jsonl"])),
+            SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
+            SDK_LIBRARY if !self.recorder.accepts_assertions => {
+                self.recorder
+                    .report("uses an SDK of Antithesis, whose assertions are off (`assertions`)");
+                None
+            }
+            USER_PROGRAMS => Some(SystemFile::Directory(Vec::new())),
+            "/etc/hosts" => text(self.network.hosts().table()),
+            "/etc/hostname" | "/proc/sys/kernel/hostname" => {
+                text(format!("{}\n", self.network.hosts().own_name()))
+            }
+            "/etc/machine-id" => text(format!("{:032x}\n", self.network.hosts().own())),
+            "/proc" => Some(directory(self.threads.process_ids())),
+            "/proc/sys/kernel/random/uuid" => text(uuid(&self.entropy.bytes(16))),
+            "/proc/sys/kernel/random/boot_id" => text(uuid([self.machine.boot_id; 2].as_bytes())),
+            "/proc/thread-self" => {
+                let path =
+                    format!("{}/task/{}", self.threads.process_id(), self.threads.thread_id());
+                Some(SystemFile::Link(path))
+            }
+            "/proc/self" => Some(SystemFile::Link(self.threads.process_id().to_string())),
+            "/proc/stat" => {
+                let cores = String::from_iter(
+                    (0..CORES).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")),
+                );
+                let boot =
+                    self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME))
+                        / SECOND_NS;
+                text(format!("cpu  0 0 0 {CORES} 0 0 0 0 0 0\n{cores}btime {boot}\n"))
+            }
+            "/proc/uptime" => {
+                text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
+            }
+            _ => fixed_file(path).or_else(|| {
+                if let Some(name) = within(path, USER_PROGRAMS) {
+                    return self.namespace.host().find_program(name).map(SystemFile::Link);
+                }
+
+                let rest = within(path, "/proc")?;
+                let id = rest.split('/').next()?;
+                self.process_file(id.parse().ok()?, within(rest, id)?)
+            }),
+        }
+    }
+
+    /// Reports a made-up file that the program has failed to open, if every Linux has it.
+    pub(crate) fn report_missing(&mut self, path: &str) {
+        let names = Vec::from_iter(path.split('/').skip(1));
+        let is_expected = match names[..] {
+            _ if names.iter().any(|name| OPTIONAL_NAMES.contains(name)) => false,
+            ["proc", first, ..] => {
+                first.parse().ok().is_none_or(|id| self.threads.find_thread(id).is_some())
+            }
+            ["dev", "full" | "ptmx"] => true,
+            _ => false,
+        };
+
+        if is_expected {
+            self.recorder.report(format!("was refused the file {}", without_numbers(path)));
+        }
+    }
+}

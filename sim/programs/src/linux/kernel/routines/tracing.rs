@@ -1,0 +1,91 @@
+//! The descriptions of calls and stalls. They only read, so a traced run is the same as any other.
+
+use zerocopy::IntoBytes as _;
+
+use super::user_memory::read_c_string;
+use crate::linux::{
+    abi::{Fd, Id, PathPtr},
+    kernel::{
+        state::Kernel,
+        threads::{process::Process, stalls::Stall, table::Threads, thread::Thread},
+    },
+    trace::{Caller, Signature, TracedCall},
+};
+
+struct TracedThread<'a> {
+    thread: &'a Thread,
+    process: &'a Process,
+}
+
+impl<'a> TracedThread<'a> {
+    fn find(threads: &'a Threads, id: Id) -> Option<Self> {
+        let thread = threads.find_thread(id)?;
+        Some(Self { thread, process: threads.find_process(thread.process())? })
+    }
+}
+
+impl Caller for TracedThread<'_> {
+    fn path_of(&self, fd: Fd) -> Option<String> {
+        self.process.descriptors.get(fd).ok()?.description.path().ok()?
+    }
+
+    fn c_string_at(&self, address: u64) -> Option<Vec<u8>> {
+        read_c_string(&self.thread.tracee, PathPtr::new(address)).ok()
+    }
+
+    fn pointer_at(&self, address: u64) -> Option<u64> {
+        let mut pointer = 0_u64;
+        self.thread.tracee.read(address, pointer.as_mut_bytes()).ok()?;
+        Some(pointer)
+    }
+}
+
+impl Kernel {
+    /// Begins the description of the current call, unless an earlier attempt has.
+    pub(crate) fn trace_attempt(&mut self, signature: &Signature) {
+        if !self.recorder.traces() {
+            return;
+        }
+
+        let (thread, process) = self.threads.thread_and_process();
+        if thread.traced_call.is_none() {
+            let call = TracedCall::begin(
+                thread.tracee.call(),
+                *signature,
+                &TracedThread { thread, process },
+            );
+            thread.traced_call = Some(Box::new(call));
+        }
+    }
+
+    /// Adds a thread's call to the trace, once it has joined the hash.
+    pub(super) fn trace_result(&mut self, id: Id, result: Option<i64>) {
+        if self.recorder.traces()
+            && let Some(traced) = TracedThread::find(&self.threads, id)
+            && let Some(call) = &traced.thread.traced_call
+        {
+            self.recorder.trace_call(id, &call.line(result, &traced));
+        }
+    }
+
+    /// Describes a stall of the current thread, of `length` nanoseconds.
+    pub(super) fn trace_stall(&mut self, stall: Stall, length: u64) {
+        if !self.recorder.traces() {
+            return;
+        }
+
+        let id = self.threads.thread_id();
+        let thread = self.threads.thread();
+        let name =
+            thread.attributes.chosen_name().map(|name| format!(" ({})", name.escape_debug()));
+        let place = match (stall, &thread.traced_call) {
+            (Stall::AtAtomic { .. }, _) => " before an atomic instruction".into(),
+            (Stall::AfterCall, Some(call)) => format!(" after {}(…)", call.name()),
+            (Stall::AfterCall, None) => String::new(),
+        };
+
+        let what = format!("stalls for {} ms{place}", length as f64 / 1e6);
+        let instruction = thread.tracee.call().instruction;
+        self.recorder.trace_stall(id, &name.unwrap_or_default(), &what, instruction);
+    }
+}

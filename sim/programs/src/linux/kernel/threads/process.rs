@@ -1,0 +1,149 @@
+//! A process: the resources and the attributes that its threads share.
+
+use std::collections::BTreeMap;
+
+use harness::guest::ROOT;
+use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
+use zerocopy::FromZeros as _;
+
+use super::{limits::Limits, timers::PosixTimer};
+use crate::linux::{
+    abi::{Id, SaFlags, SignalAction, SignalSet},
+    kernel::{
+        clock::Timer, descriptors::Descriptors, fs::namespace::Anchor,
+        memory::address_space::AddressSpace, pending::SignalQueue,
+    },
+    platform::LoadedProgram,
+};
+
+/// The parent of the first process, and of orphans.
+pub(crate) const INIT_ID: Id = 1;
+const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
+
+pub(crate) struct Process {
+    pub(crate) descriptors: Descriptors,
+    pub(crate) memory: AddressSpace,
+    pub(crate) limits: Limits,
+    pub(crate) alarm: Timer,
+    pub(crate) timers: BTreeMap<c_int, PosixTimer>,
+
+    pub(crate) directory: Anchor,
+    pub(crate) umask: mode_t,
+    pub(crate) group: Id,
+    pub(crate) session: Id,
+    /// The signal that it gets when its parent ends.
+    pub(crate) death_signal: Option<c_int>,
+
+    /// The first process of the command from which it descends, unless it belongs to the node's program.
+    pub(crate) command: Option<Id>,
+    pub(super) parent: Id,
+    /// Its wait status, once it has ended.
+    pub(super) status: Option<c_int>,
+    /// The CPU time of its threads, and of the children for which it has waited, in nanoseconds.
+    pub(super) cpu_time: u64,
+    pub(super) children_cpu_time: u64,
+    pub(super) actions: BTreeMap<c_int, SignalAction>,
+    pub(super) pending: SignalQueue,
+}
+
+impl Process {
+    /// Returns a process that leads no group, as one that a script has started.
+    pub(super) fn first(group: Id) -> Self {
+        Self {
+            descriptors: Descriptors::default(),
+            memory: AddressSpace::default(),
+            limits: Limits::default(),
+            alarm: Timer::default(),
+            timers: BTreeMap::new(),
+            directory: Anchor::Fixed(ROOT.into()),
+            umask: 0o022,
+            group,
+            session: group,
+            death_signal: None,
+            command: None,
+            parent: INIT_ID,
+            status: None,
+            cpu_time: 0,
+            children_cpu_time: 0,
+            actions: BTreeMap::new(),
+            pending: SignalQueue::default(),
+        }
+    }
+
+    /// Returns a child of this process, whose id is `parent`.
+    pub(super) fn fork(&self, parent: Id) -> Self {
+        Self {
+            descriptors: self.descriptors.clone(),
+            memory: self.memory.fork(),
+            limits: self.limits.clone(),
+            alarm: Timer::default(),
+            timers: BTreeMap::new(),
+            directory: self.directory.clone(),
+            umask: self.umask,
+            group: self.group,
+            session: self.session,
+            death_signal: None,
+            command: self.command,
+            parent,
+            status: None,
+            cpu_time: 0,
+            children_cpu_time: 0,
+            actions: self.actions.clone(),
+            pending: SignalQueue::default(),
+        }
+    }
+
+    /// Notes a new program. Handlers have gone with the old one, but an ignored signal stays ignored.
+    pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
+        self.memory.replace_program(program);
+        self.timers.clear();
+        self.actions.retain(|_, action| action.handler == SIG_IGN);
+    }
+
+    /// Releases its resources.
+    pub(super) fn end(&mut self, status: c_int) {
+        self.status = Some(status);
+        self.descriptors = Descriptors::default();
+        self.memory = AddressSpace::default();
+        self.alarm = Timer::default();
+        self.timers.clear();
+    }
+
+    pub(crate) fn parent(&self) -> Id {
+        self.parent
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.status.is_none()
+    }
+
+    pub(crate) fn cpu_time(&self) -> u64 {
+        self.cpu_time
+    }
+
+    pub(crate) fn children_cpu_time(&self) -> u64 {
+        self.children_cpu_time
+    }
+
+    pub(crate) fn action(&self, number: c_int) -> SignalAction {
+        self.actions.get(&number).copied().unwrap_or_else(SignalAction::new_zeroed)
+    }
+
+    pub(crate) fn signals_where(&self, holds: impl Fn(&SignalAction) -> bool) -> SignalSet {
+        let actions = self.actions.iter().filter(|(_, action)| holds(action));
+        actions.fold(SignalSet::default(), |set, (number, _)| set.with(*number))
+    }
+
+    pub(super) fn ignores(&self, number: c_int) -> bool {
+        match self.action(number).handler {
+            SIG_DFL => IGNORED_BY_DEFAULT.contains(&number),
+            handler => handler == SIG_IGN,
+        }
+    }
+
+    /// Returns whether its children stay as zombies until it waits for them.
+    pub(super) fn waits_for_children(&self) -> bool {
+        let action = self.action(SIGCHLD);
+        action.handler != SIG_IGN && !action.has_flag(SaFlags::SA_NOCLDWAIT)
+    }
+}

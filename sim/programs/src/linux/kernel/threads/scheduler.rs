@@ -1,0 +1,217 @@
+//! The scheduler, which runs one thread at a time.
+//!
+//! The runnable thread with the highest priority runs. Priorities are random, and a thread draws a new one at some of its calls,
+//! as in PCT (Burckhardt et al., "A Randomized Scheduler with Probabilistic Guarantees of Finding Bugs", 2010). So a switch can
+//! come before and after each call, and elsewhere only by a [stall](super::stalls).
+//!
+//! | State of a thread | In its turn | Next state |
+//! | --- | --- | --- |
+//! | `Resuming` | Its own code runs, up to the next trap | `Calling`, or `Parked` if it spins |
+//! | `Calling` | The supervisor attempts its call | `Resuming` with a result, or `Parked` |
+//! | `Parked` | It gets no turn | `Calling` to try again, or `Resuming` if its wait is decided |
+//!
+//! Computing takes no simulated time, because its real duration differs between runs. Only traps and waits move the
+//! clock.
+
+use std::rc::Rc;
+
+use super::{
+    stalls::Stall,
+    table::Threads,
+    thread::{FutexKey, Progress, State, Wait, YIELDED},
+};
+use crate::linux::{
+    abi::Id,
+    kernel::{
+        clock::{Clock, TIMER_SLACK_NS},
+        recorder::Recorder,
+    },
+};
+
+/// The simulated duration of a call, in nanoseconds.
+const CALL_NS: u64 = 1_000;
+/// After this many calls in a row that only poll, each takes twice as long, up to a quantum. A loop that waits in this
+/// way would otherwise need a million calls for each second.
+const IDLE_CALLS_PER_DOUBLING: u32 = 64;
+/// How far a busy node's clock may run ahead of the simulation's.
+pub(crate) const QUANTUM_NS: u64 = 1_000_000;
+/// The longest time that a start takes before the program's first instruction.
+const MAX_START_DELAY_NS: u64 = 900_000;
+/// The number of calls after which a busy node gives each runnable thread a turn, as the end of a time slice does.
+const CALLS_PER_SLICE: u64 = 4_000;
+/// The maximum number of calls without a moment in which all threads wait.
+const MAX_BUSY_CALLS: u64 = 500_000;
+
+impl Threads {
+    /// Programs seed their generators from the clock. Nodes that start at one instant would draw the same timeouts.
+    pub(crate) fn draw_start_delay(&mut self) -> u64 {
+        self.choices.draw_below(MAX_START_DELAY_NS)
+    }
+
+    /// Chooses one of several alternatives among which Linux promises no order.
+    pub(crate) fn draw_index(&mut self, count: usize) -> usize {
+        if count == 1 { 0 } else { self.choices.draw_below(count as u64) as usize }
+    }
+
+    /// Makes the runnable thread with the highest priority the current one. Returns false if all threads wait.
+    pub(crate) fn schedule(&mut self) -> bool {
+        let runnable =
+            self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Parked(_)));
+        let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
+            self.busy_calls = 0;
+            return false;
+        };
+
+        self.current = *id;
+        true
+    }
+
+    /// Lets every other runnable thread go first.
+    pub(crate) fn yield_to_others(&mut self) {
+        // Those that have yielded earlier get a turn before this one.
+        for thread in self.threads.values_mut().filter(|thread| thread.priority == YIELDED) {
+            thread.draw_priority();
+        }
+        self.thread().priority = YIELDED;
+    }
+
+    /// Lets every thread that waits for a change try its call again. That costs no switch to the program.
+    pub(crate) fn notify(&mut self) {
+        for thread in self.threads.values_mut() {
+            if thread.state == State::Parked(Wait::Change) {
+                thread.state = State::Calling;
+            }
+        }
+    }
+
+    /// Wakes the threads whose deadlines have passed, and notes the other deadlines.
+    pub(crate) fn wake_expired(&mut self, clock: &mut Clock) {
+        for thread in self.threads.values_mut() {
+            let (State::Parked(wait), Some(deadline)) = (thread.state, thread.progress.deadline)
+            else {
+                continue;
+            };
+
+            // A preempted thread has no call to return to. Any other repeats its call, in which `wait` finds that the
+            // deadline has passed.
+            if deadline > clock.now() {
+                clock.wake_at(deadline);
+            } else if wait == Wait::Preempted {
+                thread.leave_call();
+            } else {
+                thread.state = State::Calling;
+            }
+        }
+    }
+
+    /// Returns the threads that wait on a futex, with a mask that shares a bit with this one.
+    pub(crate) fn futex_waiters(&self, futex: FutexKey, mask: u32) -> Vec<Id> {
+        self.threads_where(|thread| match thread.state {
+            State::Parked(Wait::Futex { key, bits }) => key == futex && bits & mask != 0,
+            _ => false,
+        })
+    }
+
+    /// Notes that the current thread has stopped at a call. The attempt is a turn of its own, so another thread may run
+    /// first.
+    pub(crate) fn begin_call(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        let thread = self.thread();
+        thread.state = State::Calling;
+        thread.spins = 0;
+        self.count_trap(clock, recorder);
+    }
+
+    /// Ends a thread's call. `is_poll` is whether it has only polled, or read a clock.
+    pub(crate) fn end_call(&mut self, id: Id, result: i64, is_poll: bool) {
+        // This is the chance of a switch after the call. `count_trap` has given the one before it.
+        let thread = self.threads.get_mut(&id).expect("the thread exists");
+        if thread.choices.draw_below(self.calls_per_priority) == 0 {
+            thread.draw_priority();
+        }
+
+        // A long series of idle calls is a busy wait, which `count_trap` speeds up.
+        let is_idle = is_poll && thread.progress.parked.is_none();
+        thread.idle_calls = if is_idle { thread.idle_calls + 1 } else { 0 };
+
+        thread.leave_call();
+        thread.tracee.set_result(result);
+        self.release_held(id);
+    }
+
+    /// Makes the current thread repeat its call from the start, after the handler of a signal.
+    pub(crate) fn restart_call(&mut self) {
+        let thread = self.thread();
+        thread.leave_call();
+        thread.tracee.rewind_call();
+        self.release_held(self.current);
+    }
+
+    /// Drops the description on which a thread has waited. That closes it if no descriptor is left.
+    fn release_held(&mut self, id: Id) {
+        let held = self.threads.get_mut(&id).and_then(|thread| thread.held.take());
+        if held.is_some_and(|(_, description)| Rc::strong_count(&description) == 1) {
+            self.notify();
+        }
+    }
+
+    /// Counts a read of the time-stamp counter as an idle call, so that a loop which waits for the counter moves it.
+    pub(crate) fn count_counter_read(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        let thread = self.thread();
+        thread.state = State::Resuming;
+        thread.idle_calls += 1;
+        self.count_trap(clock, recorder);
+    }
+
+    /// Moves the clock for a trap, and may change the priority of its thread.
+    fn count_trap(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        let calls_per_priority = self.calls_per_priority;
+        let (thread, process) = self.thread_and_process();
+        let doublings = thread.idle_calls / IDLE_CALLS_PER_DOUBLING;
+        let duration = (CALL_NS << doublings.min(10)).min(QUANTUM_NS);
+        clock.advance(duration);
+        thread.cpu_time += duration;
+        process.cpu_time += duration;
+
+        if thread.choices.draw_below(calls_per_priority) == 0 {
+            thread.draw_priority();
+        }
+
+        // A thread that polls must not starve the one for which it waits, even if that has yielded.
+        self.busy_calls += 1;
+        if doublings > 0 || self.busy_calls.is_multiple_of(CALLS_PER_SLICE) {
+            self.yield_to_others();
+        }
+
+        if self.busy_calls > MAX_BUSY_CALLS && !recorder.is_command() {
+            recorder.fail(format!("spins: it has made {MAX_BUSY_CALLS} system calls without waiting once, or a thousand processes"));
+        }
+    }
+
+    /// Parks the current thread, which spins. Returns how often that has happened since its last call.
+    pub(crate) fn preempt(&mut self, clock: &mut Clock) -> u32 {
+        let thread = self.thread();
+        thread.spins += 1;
+
+        // Finding a spin is slow, so each further one in a row sleeps twice as long.
+        let spins = thread.spins;
+        self.delay(clock, TIMER_SLACK_NS << spins);
+        spins
+    }
+
+    /// Draws whether the current thread stalls before its own code goes on. That matters only if the node has another.
+    pub(crate) fn draw_stall(&mut self) -> Option<Stall> {
+        if !self.stalls.is_on || self.threads.len() == 1 {
+            return None;
+        }
+        let call = self.thread().tracee.call();
+        self.stalls.draw(&call)
+    }
+
+    /// Keeps the current thread from running its own code for some nanoseconds.
+    pub(crate) fn delay(&mut self, clock: &mut Clock, duration: u64) {
+        let deadline = clock.wake_at(clock.now() + duration);
+        let thread = self.thread();
+        thread.progress = Progress { deadline: Some(deadline), ..Progress::default() };
+        thread.state = State::Parked(Wait::Preempted);
+    }
+}

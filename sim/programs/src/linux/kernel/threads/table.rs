@@ -1,0 +1,178 @@
+//! The threads and the processes of a node.
+
+use std::collections::BTreeMap;
+
+use nix::errno::Errno;
+
+use super::{choices::Choices, process::Process, stalls::Stalls, thread::Thread};
+use crate::linux::{
+    abi::{Id, Selection},
+    kernel::{fs::namespace::FileKey, memory::address_space::Backing},
+    platform::Tracee,
+};
+
+/// Dropping it ends them all.
+pub(crate) struct Threads {
+    pub(super) threads: BTreeMap<Id, Thread>,
+    pub(super) processes: BTreeMap<Id, Process>,
+    /// The thread whose turn it is. Handlers act on it and on its process.
+    pub(super) current: Id,
+    pub(super) first_id: Id,
+    pub(super) last_id: Id,
+
+    /// The choices that belong to no thread.
+    pub(super) choices: Choices,
+    /// A thread gets a new priority at one in this many of its calls.
+    pub(super) calls_per_priority: u64,
+    /// The number of calls since all threads last waited.
+    pub(super) busy_calls: u64,
+    pub(crate) stalls: Stalls,
+    /// The number of nodes that run this program.
+    replicas: u64,
+}
+
+impl Threads {
+    /// Creates a table whose first process will have this id.
+    pub(crate) fn new(seed: u64, first_id: Id, replicas: u64) -> Self {
+        let mut choices = Choices::new(seed);
+        let calls_per_priority = draw_calls_per_priority(&mut choices);
+
+        Self {
+            threads: BTreeMap::new(),
+            processes: BTreeMap::new(),
+            current: first_id,
+            first_id,
+            last_id: first_id,
+            choices,
+            calls_per_priority,
+            busy_calls: 0,
+            stalls: Stalls::new(seed, replicas),
+            replicas,
+        }
+    }
+
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.choices = Choices::new(seed);
+        self.calls_per_priority = draw_calls_per_priority(&mut self.choices);
+        self.stalls = Stalls::new(seed, self.replicas);
+
+        for (id, thread) in &mut self.threads {
+            thread.choices = self.choices.of_thread(id - self.first_id);
+            thread.draw_priority();
+        }
+    }
+
+    pub(crate) fn first_id(&self) -> Id {
+        self.first_id
+    }
+
+    pub(crate) fn last_id(&self) -> Id {
+        self.last_id
+    }
+
+    pub(crate) fn thread_id(&self) -> Id {
+        self.current
+    }
+
+    pub(crate) fn process_id(&self) -> Id {
+        self.threads[&self.current].process
+    }
+
+    /// Returns the current thread.
+    pub(crate) fn thread(&mut self) -> &mut Thread {
+        self.threads.get_mut(&self.current).expect("there is a current thread")
+    }
+
+    /// Returns the current process.
+    pub(crate) fn process(&mut self) -> &mut Process {
+        self.thread_and_process().1
+    }
+
+    pub(crate) fn thread_and_process(&mut self) -> (&mut Thread, &mut Process) {
+        let thread = self.threads.get_mut(&self.current).expect("there is a current thread");
+        let process = self.processes.get_mut(&thread.process).expect("a thread has a process");
+        (thread, process)
+    }
+
+    /// Returns whether the current thread has ended in its turn.
+    pub(crate) fn has_current_ended(&self) -> bool {
+        !self.threads.contains_key(&self.current)
+    }
+
+    pub(crate) fn find_thread(&self, id: Id) -> Option<&Thread> {
+        self.threads.get(&id)
+    }
+
+    pub(crate) fn find_process(&self, id: Id) -> Option<&Process> {
+        self.processes.get(&id)
+    }
+
+    /// Returns the process that an argument names, where zero stands for the current one.
+    pub(crate) fn named_process(&mut self, id: Id) -> Result<(Id, &mut Process), Errno> {
+        let id = if id == 0 { self.process_id() } else { id };
+        Ok((id, self.processes.get_mut(&id).ok_or(Errno::ESRCH)?))
+    }
+
+    /// Returns the thread that an argument names, where zero stands for the current one.
+    pub(crate) fn named_thread(&mut self, id: Id) -> Result<&mut Thread, Errno> {
+        self.threads.get_mut(&if id == 0 { self.current } else { id }).ok_or(Errno::ESRCH)
+    }
+
+    pub(crate) fn process_ids(&self) -> Vec<Id> {
+        self.processes.keys().copied().collect()
+    }
+
+    pub(crate) fn threads_of(&self, process: Id) -> Vec<Id> {
+        self.threads_where(|thread| thread.process == process)
+    }
+
+    pub(super) fn threads_where(&self, holds: impl Fn(&Thread) -> bool) -> Vec<Id> {
+        self.threads.iter().filter(|(_, thread)| holds(thread)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the processes that the current one has selected.
+    pub(crate) fn select(&self, selection: Selection) -> Vec<Id> {
+        let own = self.process_id();
+        let is_selected = |id: &Id| match selection {
+            Selection::Others => *id != own,
+            Selection::OwnGroup => self.processes[id].group == self.processes[&own].group,
+            Selection::Group(group) => self.processes[id].group == group,
+            Selection::Process(process) => *id == process,
+        };
+        self.processes.keys().copied().filter(is_selected).collect()
+    }
+
+    pub(crate) fn processes(&self) -> impl Iterator<Item = &Process> {
+        self.processes.values()
+    }
+
+    /// Returns the node's own files that have a descriptor in any process.
+    pub(crate) fn open_files(&self) -> Vec<FileKey> {
+        let descriptors = self.processes().flat_map(|process| process.descriptors.iter());
+        descriptors.filter_map(|(_, it)| Some(it.description.own_file()?.key)).collect()
+    }
+
+    /// Returns the memory behind the mappings of all processes, once for each mapping.
+    pub(crate) fn backings(&self) -> Vec<Backing> {
+        self.processes().flat_map(|process| process.memory.backings()).collect()
+    }
+
+    /// Ends the real threads of a process, and waits until they are gone.
+    pub(super) fn kill_threads(&mut self, process: Id) {
+        let threads = self.threads.extract_if(.., |_, thread| thread.process == process);
+        Tracee::kill_process(&Vec::from_iter(threads.map(|(_, thread)| thread.tracee)));
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        for process in self.process_ids() {
+            self.kill_threads(process);
+        }
+    }
+}
+
+/// Starts differ in how often their threads switch: from one call in 2 to one in 128.
+fn draw_calls_per_priority(choices: &mut Choices) -> u64 {
+    2 << choices.draw_below(7)
+}
