@@ -28,7 +28,9 @@ use tests::{
 /// directories.
 struct Entry {
     documented: &'static str,
+    /// If there are none, the documented command runs with `flags`, which replace its flags of the same names.
     runs: &'static [&'static str],
+    flags: &'static str,
     expect: Expect,
     /// How this run differs from the documented command, and why.
     changed: &'static str,
@@ -55,7 +57,46 @@ const fn entry(
     expect: Expect,
     changed: &'static str,
 ) -> Entry {
-    Entry { documented, runs, expect, changed }
+    Entry { documented, runs, flags: "", expect, changed }
+}
+
+/// Returns the entry of a command that succeeds as the manual shows it.
+const fn shown(documented: &'static str) -> Entry {
+    entry(documented, &[], Expect::Exits(0), "")
+}
+
+impl Entry {
+    const fn with(self, flags: &'static str, changed: &'static str) -> Self {
+        Self { flags, changed, ..self }
+    }
+
+    const fn expecting(self, expect: Expect) -> Self {
+        Self { expect, ..self }
+    }
+
+    fn commands(&self) -> Vec<String> {
+        if !self.runs.is_empty() {
+            return self.runs.iter().map(ToString::to_string).collect();
+        }
+
+        // The programs come from the test build.
+        let mut words: Vec<_> =
+            self.documented.trim_start_matches("target/release/").split(' ').collect();
+        if words.starts_with(&["cargo", "run"]) {
+            words.retain(|word| !["cargo", "run", "--release", "--bin", "--"].contains(word));
+            words.drain(..2);
+            words[0] = words[0].trim_start_matches("--");
+        }
+
+        let mut flags = self.flags.split_whitespace();
+        while let Some(word) = flags.next() {
+            match words.iter().position(|shown| word.starts_with('-') && *shown == word) {
+                Some(index) => words[index + 1] = flags.next().expect("the flag has a value"),
+                None => words.push(word),
+            }
+        }
+        vec![words.join(" ")]
+    }
 }
 
 const PORTS: &str = "other ports";
@@ -63,61 +104,27 @@ const FEWER: &str = "fewer seeds";
 
 /// The development cluster and the command-line client.
 const DEVELOPMENT: &[Entry] = &[
-    entry(
-        "target/release/orrery dev --nodes 3",
-        &["orrery dev --nodes 3 --port {port}"],
-        Expect::Background("Ctrl-C stops the cluster"),
-        PORTS,
-    ),
-    entry(
-        "target/release/orrery put greeting hello",
-        &["orrery put greeting hello --connect {n1}"],
-        Expect::Outputs("OK"),
-        PORTS,
-    ),
-    entry(
-        "orrery put greeting hello",
-        &["orrery put greeting hello --connect {n1}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry(
-        "orrery get greeting --connect 127.0.0.1:7002 --level all",
-        &["orrery get greeting --connect {n2} --level all"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry("orrery status", &["orrery status --connect {n3}"], Expect::Exits(0), PORTS),
-    entry(
-        "redis-cli -p 7002 GET greeting",
-        &["redis-cli -p {port} GET greeting"],
-        Expect::Outputs("hello"),
-        PORTS,
-    ),
-    entry(
-        "redis-cli -p 7001 INCR visits",
-        &["redis-cli -p {port} INCR visits"],
-        Expect::Outputs("1"),
-        PORTS,
-    ),
-    entry(
-        "redis-cli -p 7001 SET visits 10 IFEQ 1",
-        &["redis-cli -p {port} SET visits 10 IFEQ 1"],
-        Expect::Outputs("OK"),
-        PORTS,
-    ),
-    entry(
-        "redis-cli -p 7001 SET lock:report 7f3a NX PX 30000",
-        &["redis-cli -p {port} SET lock:report 7f3a NX PX 30000"],
-        Expect::Outputs("OK"),
-        PORTS,
-    ),
-    entry(
-        "orrery upgrade --connect 10.0.0.1:7001",
-        &["orrery upgrade --connect {n1}"],
-        Expect::Exits(0),
-        "a local address, and a new cluster, which has nothing to enable",
-    ),
+    shown("target/release/orrery dev --nodes 3")
+        .with("--port {port}", PORTS)
+        .expecting(Expect::Background("Ctrl-C stops the cluster")),
+    shown("target/release/orrery put greeting hello")
+        .with("--connect {n1}", PORTS)
+        .expecting(Expect::Outputs("OK")),
+    shown("orrery put greeting hello").with("--connect {n1}", PORTS),
+    shown("orrery get greeting --connect 127.0.0.1:7002 --level all").with("--connect {n2}", PORTS),
+    shown("orrery status").with("--connect {n3}", PORTS),
+    shown("redis-cli -p 7002 GET greeting")
+        .with("-p {port}", PORTS)
+        .expecting(Expect::Outputs("hello")),
+    shown("redis-cli -p 7001 INCR visits").with("-p {port}", PORTS).expecting(Expect::Outputs("1")),
+    shown("redis-cli -p 7001 SET visits 10 IFEQ 1")
+        .with("-p {port}", PORTS)
+        .expecting(Expect::Outputs("OK")),
+    shown("redis-cli -p 7001 SET lock:report 7f3a NX PX 30000")
+        .with("-p {port}", PORTS)
+        .expecting(Expect::Outputs("OK")),
+    shown("orrery upgrade --connect 10.0.0.1:7001")
+        .with("--connect {n1}", "a local address, and a new cluster, which has nothing to enable"),
     entry(
         "cargo run -p kv --example client -- 127.0.0.1:7001",
         &["example client {n1}"],
@@ -148,40 +155,22 @@ const MEMBERS: &[Entry] = &[
         Expect::Serves,
         "local addresses",
     ),
-    entry("orrery ring", &["orrery ring --connect {n1}"], Expect::Exits(0), PORTS),
-    entry(
-        "orrery ring --connect 10.0.0.1:7001",
-        &["orrery ring --connect {n2}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry("orrery ring --json", &["orrery ring --json --connect {n3}"], Expect::Exits(0), PORTS),
-    entry("orrery ring --wait", &["orrery ring --wait --connect {n4}"], Expect::Exits(0), PORTS),
-    entry(
-        "orrery ring --wait --connect 10.0.0.1:7001",
-        &["orrery ring --wait --connect {n5}"],
-        Expect::Exits(0),
-        "a local address",
-    ),
-    entry(
-        "orrery status --watch",
-        &["orrery status --watch --connect {n1}"],
-        Expect::Prints("state"),
-        PORTS,
-    ),
-    entry(
-        "orrery cancel",
-        &["orrery cancel --connect {n1}"],
-        Expect::Exits(1),
-        "no change is in progress, so it exits with 1",
-    ),
+    shown("orrery ring").with("--connect {n1}", PORTS),
+    shown("orrery ring --connect 10.0.0.1:7001").with("--connect {n2}", PORTS),
+    shown("orrery ring --json").with("--connect {n3}", PORTS),
+    shown("orrery ring --wait").with("--connect {n4}", PORTS),
+    shown("orrery ring --wait --connect 10.0.0.1:7001").with("--connect {n5}", "a local address"),
+    shown("orrery status --watch").with("--connect {n1}", PORTS).expecting(Expect::Prints("state")),
+    shown("orrery cancel")
+        .with("--connect {n1}", "no change is in progress, so it exits with 1")
+        .expecting(Expect::Exits(1)),
     entry(
         "orrery evict n2",
         &["kill n2", "orrery evict n2 --connect {n1}"],
         Expect::Exits(0),
         PORTS,
     ),
-    entry("orrery leave n3", &["orrery leave n3 --connect {n1}"], Expect::Exits(0), PORTS),
+    shown("orrery leave n3").with("--connect {n1}", PORTS),
     entry(
         "orrery evict n2 n3 --accept-loss",
         &["kill n5", "kill n4", "orrery evict n4 n5 --accept-loss --connect {n1}"],
@@ -203,7 +192,7 @@ const ZONES: &[Entry] = &[
         Expect::Serves,
         "local addresses, and other zones",
     ),
-    entry("orrery ring --wait", &["orrery ring --wait --connect {n1}"], Expect::Exits(0), PORTS),
+    shown("orrery ring --wait").with("--connect {n1}", PORTS),
     entry(
         "orrery serve --zone eu-west-1a --initial-cluster 10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --client \
          10.0.0.1:7001 --peer 10.0.0.1:17001",
@@ -211,38 +200,18 @@ const ZONES: &[Entry] = &[
         Expect::Serves,
         "a joiner that starts a new zone",
     ),
-    entry("orrery ring --wait", &["orrery ring --wait --connect {n1}"], Expect::Exits(0), PORTS),
+    shown("orrery ring --wait").with("--connect {n1}", PORTS),
     entry(
         "orrery rebalance --zone n1,n2=a --zone n3,n4=b --zone n5,n6=c --dry-run",
         &["orrery rebalance --zone n1,n2=a --zone n3=b --zone n4=c --dry-run --connect {n1}"],
         Expect::Exits(0),
         "four members",
     ),
-    entry(
-        "orrery rebalance --configured",
-        &["orrery rebalance --configured --connect {n1}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry(
-        "orrery rebalance --weight n1=2",
-        &["orrery rebalance --weight n1=2 --connect {n1}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry("orrery rebalance", &["orrery rebalance --connect {n1}"], Expect::Exits(0), PORTS),
-    entry(
-        "orrery rebalance --json",
-        &["orrery rebalance --json --connect {n1}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
-    entry(
-        "orrery limits --max-key 250 --max-value 64KiB",
-        &["orrery limits --max-key 250 --max-value 64KiB --connect {n1}"],
-        Expect::Exits(0),
-        PORTS,
-    ),
+    shown("orrery rebalance --configured").with("--connect {n1}", PORTS),
+    shown("orrery rebalance --weight n1=2").with("--connect {n1}", PORTS),
+    shown("orrery rebalance").with("--connect {n1}", PORTS),
+    shown("orrery rebalance --json").with("--connect {n1}", PORTS),
+    shown("orrery limits --max-key 250 --max-value 64KiB").with("--connect {n1}", PORTS),
     entry(
         "orrery evict --zone c",
         &["kill n4", "orrery evict --zone c --connect {n1}"],
@@ -269,7 +238,7 @@ const STRAY: &[Entry] = &[
 
 /// A cluster with TLS and users. Each entry depends on those before it.
 const SECURITY: &[Entry] = &[
-    entry("orrery certs", &["orrery certs --dir {dir}"], Expect::Exits(0), "a temporary directory"),
+    shown("orrery certs").with("--dir {dir}", "a temporary directory"),
     entry(
         "orrery certs 10.0.0.1 10.0.0.2 10.0.0.3",
         &[
@@ -294,14 +263,7 @@ const SECURITY: &[Entry] = &[
         Expect::Serves,
         "two nodes at local addresses, and no data directory",
     ),
-    entry(
-        "orrery ring --connect rediss://admin@10.0.0.1:7001 --tls-ca ca.crt --password-file admin.password",
-        &[
-            "orrery ring --connect rediss://admin@{n2} --tls-ca {dir}/ca.crt --password-file {dir}/admin.password",
-        ],
-        Expect::Exits(0),
-        "a local address",
-    ),
+    shown("orrery ring --connect rediss://admin@10.0.0.1:7001 --tls-ca ca.crt --password-file admin.password").with("--connect rediss://admin@{n2} --password-file {dir}/admin.password --tls-ca {dir}/ca.crt", "a local address"),
     entry(
         "redis-cli -h 10.0.0.1 -p 7001 --tls --cacert ca.crt --user admin --askpass ACL WHOAMI",
         &[
@@ -310,12 +272,7 @@ const SECURITY: &[Entry] = &[
         Expect::Outputs("admin"),
         "a local address, and no prompt for the password",
     ),
-    entry(
-        "orrery certs --renew 10.0.0.1",
-        &["orrery certs --renew 127.0.0.1 --dir {dir}"],
-        Expect::Exits(0),
-        "a local address, and a temporary directory",
-    ),
+    shown("orrery certs --renew 10.0.0.1").with("--dir {dir} --renew 127.0.0.1", "a local address, and a temporary directory"),
 ];
 
 /// A node with a configuration file, and transfers between it and a Redis server at `{n1}`.
@@ -362,7 +319,7 @@ const CONFIGURED: &[Entry] = &[
 
 /// Installation and packaging.
 const INSTALLATION: &[Entry] = &[
-    entry("orrery completions bash", &["orrery completions bash"], Expect::Exits(0), ""),
+    shown("orrery completions bash"),
     entry(
         "orrery man DIR",
         &["orrery man {dir}/man1"],
@@ -378,29 +335,22 @@ const INSTALLATION: &[Entry] = &[
 ];
 
 const STANDALONE: &[Entry] = &[
-    entry(
-        "orrery dev --secure",
-        &["orrery dev --secure --nodes 1 --port {port}"],
-        Expect::Prints("Ctrl-C stops the cluster"),
-        "one node, on another port",
-    ),
-    entry("cargo verify --list", &["cargo verify --list"], Expect::Exits(0), ""),
-    entry(
-        "orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg",
-        &["orrery ring plan --nodes 1..20 --replication 3 --svg {dir}/plan.svg"],
-        Expect::Exits(0),
-        "20 nodes, and a temporary directory",
-    ),
+    shown("orrery dev --secure")
+        .with("--nodes 1 --port {port}", "one node, on another port")
+        .expecting(Expect::Prints("Ctrl-C stops the cluster")),
+    shown("cargo verify --list"),
+    shown("orrery ring plan --nodes 1..100 --replication 3 --svg plan.svg")
+        .with("--nodes 1..20 --svg {dir}/plan.svg", "20 nodes, and a temporary directory"),
 ];
 
 /// Durability, backup and restore.
 const DATA: &[Entry] = &[
-    entry(
-        "orrery serve --data /var/lib/orrery --durability always",
-        &["orrery serve --client {n1} --peer {p1} --data {dir}/orrery --durability always"],
-        Expect::Serves,
-        "a temporary directory, and other ports",
-    ),
+    shown("orrery serve --data /var/lib/orrery --durability always")
+        .with(
+            "--client {n1} --data {dir}/orrery --peer {p1}",
+            "a temporary directory, and other ports",
+        )
+        .expecting(Expect::Serves),
     entry(
         "orrery check /var/lib/orrery",
         &["kill n1", "orrery check {dir}/orrery", "start n1"],
@@ -429,144 +379,45 @@ const DATA: &[Entry] = &[
 
 /// The examples, and the soak tests.
 const PROGRAMS: &[Entry] = &[
-    entry(
-        "cargo run -p kv --example client",
-        &["example client"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
-    entry(
-        "cargo run -p kv --example embedded",
-        &["example embedded"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
-    entry(
-        "cargo run -p harness --example register",
-        &["example register"],
-        Expect::Exits(1),
-        "reuses the test build",
-    ),
-    entry(
-        "cargo run --release -p tests --bin kills",
-        &["kills --rounds 2"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p tests --bin rolling -- --data --nodes 5",
-        &["rolling --data --nodes 5 --rounds 2 --records 1000"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p tests --bin clocks",
-        &["clocks --ahead 2000 --keys 100 --writes 200"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
+    shown("cargo run -p kv --example client").with("", "reuses the test build"),
+    shown("cargo run -p kv --example embedded").with("", "reuses the test build"),
+    shown("cargo run -p harness --example register")
+        .with("", "reuses the test build")
+        .expecting(Expect::Exits(1)),
+    shown("cargo run --release -p tests --bin kills").with("--rounds 2", DEBUG),
+    shown("cargo run --release -p tests --bin rolling -- --data --nodes 5")
+        .with("--rounds 2 --records 1000", DEBUG),
+    shown("cargo run --release -p tests --bin clocks")
+        .with("--ahead 2000 --keys 100 --writes 200", DEBUG),
 ];
 
 const SIMULATIONS: &[Entry] = &[
-    entry("cargo sim --seeds 400", &["cargo sim --seeds 4"], Expect::Exits(0), FEWER),
-    entry(
-        "cargo sim --seeds 5000 --nodes 5 --replication 3",
-        &["cargo sim --seeds 4 --nodes 5 --replication 3"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 400 --nodes 3 --replication 3",
-        &["cargo sim --seeds 4 --nodes 3 --replication 3"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 20 --nodes 100 --replication 5",
-        &["cargo sim --seeds 1 --nodes 100 --replication 5 --ops 100"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 400 --dense",
-        &["cargo sim --seeds 4 --dense"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 400 --aimed",
-        &["cargo sim --seeds 4 --aimed"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 400 --zones",
-        &["cargo sim --seeds 4 --zones"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 400 --runbook",
-        &["cargo sim --seeds 2 --runbook"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim replay --runbook --seed 0 --save runbook.ron",
-        &["cargo sim replay --runbook --seed 0 --save {dir}/runbook.ron"],
-        Expect::Exits(0),
-        "a temporary directory",
-    ),
-    entry(
-        "cargo sim --seeds 400 --edge-cases",
-        &["cargo sim --seeds 4 --edge-cases"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 2000 --level linearizable",
-        &["cargo sim --seeds 4 --level linearizable"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry("cargo sim --world full", &["cargo sim --world full --seeds 2"], Expect::Exits(0), FEWER),
-    entry(
-        "cargo sim --seeds 5000 --focused",
-        &["cargo sim --seeds 4 --focused"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --seeds 5000 --fresh",
-        &["cargo sim --seeds 4 --fresh"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim --world full --seeds 2000",
-        &["cargo sim --world full --seeds 2"],
-        Expect::Exits(0),
-        FEWER,
-    ),
-    entry(
-        "cargo sim replay --seed 7 --log a.log --save seven.ron",
-        &["cargo sim replay --seed 7 --log {dir}/a.log --save {dir}/seven.ron"],
-        Expect::Exits(0),
-        "a temporary directory",
-    ),
+    shown("cargo sim --seeds 400").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 5000 --nodes 5 --replication 3").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 400 --nodes 3 --replication 3").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 20 --nodes 100 --replication 5").with("--ops 100 --seeds 1", FEWER),
+    shown("cargo sim --seeds 400 --dense").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 400 --aimed").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 400 --zones").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 400 --runbook").with("--seeds 2", FEWER),
+    shown("cargo sim replay --runbook --seed 0 --save runbook.ron")
+        .with("--save {dir}/runbook.ron", "a temporary directory"),
+    shown("cargo sim --seeds 400 --edge-cases").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 2000 --level linearizable").with("--seeds 4", FEWER),
+    shown("cargo sim --world full").with("--seeds 2", FEWER),
+    shown("cargo sim --seeds 5000 --focused").with("--seeds 4", FEWER),
+    shown("cargo sim --seeds 5000 --fresh").with("--seeds 4", FEWER),
+    shown("cargo sim --world full --seeds 2000").with("--seeds 2", FEWER),
+    shown("cargo sim replay --seed 7 --log a.log --save seven.ron")
+        .with("--log {dir}/a.log --save {dir}/seven.ron", "a temporary directory"),
     entry(
         "cargo sim replay seven.ron",
         &["cargo sim replay {dir}/seven.ron"],
         Expect::Exits(0),
         "a temporary directory",
     ),
-    entry(
-        "cargo sim hunt --runs 5000",
-        &["cargo sim hunt --runs 40"],
-        Expect::Exits(0),
-        "fewer runs",
-    ),
-    entry("cargo sim --version", &["cargo sim --version"], Expect::Exits(0), ""),
+    shown("cargo sim hunt --runs 5000").with("--runs 40", "fewer runs"),
+    shown("cargo sim --version"),
     entry(
         "cargo sim --seeds 4000 --shard 1/4 --out target/shards/1.json",
         &[
@@ -582,193 +433,73 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Exits(0),
         "a temporary directory",
     ),
-    entry("cargo sim shrink --seed 7", &["cargo sim shrink --seed 7"], Expect::Exits(0), ""),
+    shown("cargo sim shrink --seed 7"),
     entry(
         "cargo model quorum --write paths",
         &["cargo model session --write {dir}/paths"],
         Expect::Exits(0),
         "a smaller model, and a temporary directory",
     ),
-    entry(
-        "cargo model put-get --stop-at-first --save witness.txt",
-        &["cargo model put-get --stop-at-first --save {dir}/witness.txt"],
-        Expect::Exits(0),
-        "a temporary directory",
-    ),
+    shown("cargo model put-get --stop-at-first --save witness.txt")
+        .with("--save {dir}/witness.txt", "a temporary directory"),
     entry(
         "cargo model replay witness.txt",
         &["cargo model replay sim/bugs/witnesses/01-purged-by-age.model.txt"],
         Expect::Exits(0),
         "the witness of a planted bug, which passes without it",
     ),
-    entry(
-        "cargo model explore quorum",
-        &["cargo model explore quorum --address {free}"],
-        Expect::Prints("serving quorum at"),
-        "another port",
-    ),
+    shown("cargo model explore quorum")
+        .with("--address {free}", "another port")
+        .expecting(Expect::Prints("serving quorum at")),
 ];
 
 /// The commands that build the tree with the planted bugs.
 const PLANTED_BUGS: &[Entry] = &[
-    entry(
-        "cargo sim bugs --with canary -- --seeds 20",
-        &["cargo sim bugs --with canary -- --seeds 20 --json"],
-        Expect::Exits(1),
-        "JSON, so that nothing is shrunk",
-    ),
-    entry(
-        "cargo sim bugs --dir sim/bugs/unseen",
-        &["cargo sim bugs --dir sim/bugs --only canary"],
-        Expect::Exits(0),
-        "the planted bugs, which need no other build",
-    ),
+    shown("cargo sim bugs --with canary -- --seeds 20")
+        .with("--json", "JSON, so that nothing is shrunk")
+        .expecting(Expect::Exits(1)),
+    shown("cargo sim bugs --dir sim/bugs/unseen")
+        .with("--dir sim/bugs --only canary", "the planted bugs, which need no other build"),
 ];
 
 const DEBUG: &str = "scaled down, and reuses the test build";
 
 const BENCHMARKS: &[Entry] = &[
-    entry(
-        "cargo run -p harness --example checker_speed",
-        &["example checker_speed --operations 2000"],
-        Expect::Exits(0),
-        "fewer operations, and reuses the test build",
-    ),
-    entry(
-        "cargo run -p harness --example history_speed",
-        &["example history_speed --operations 1000 --seeds 1"],
-        Expect::Exits(0),
-        "fewer operations, and reuses the test build",
-    ),
-    entry("cargo sim bench", &["cargo sim bench"], Expect::Exits(0), ""),
-    entry(
-        "cargo run --release -p kv --example bench",
-        &["example bench --quick --out {dir}"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- redis",
-        &["example bench redis --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- valkey",
-        &["example bench valkey --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- security",
-        &["example bench security --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- metrics",
-        &["example bench metrics --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- memory",
-        &["example bench memory --records 2000 --wait 0 --connections 50"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- disk recovery",
-        &["example bench disk recovery --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- disk quorum",
-        &["example bench disk quorum --quick --pipeline 2"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- replicated",
-        &["example bench replicated memory wait --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- conditional",
-        &["example bench conditional incr swap --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- disk space",
-        &["example bench disk space --quick"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- fsync",
-        &["example bench fsync --rounds 1 --writes 10"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- rebalance",
-        &[
-            "example bench rebalance --trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}",
-        ],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- shard-steps",
-        &["example bench shard-steps --records 2000 --turns 2"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- failover",
-        &["example bench failover --seconds 1"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- large-values",
-        &["example bench large-values --values 8 --size 100000 --seconds 1"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- log-storm",
-        &["example bench log-storm --seconds 1"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- hot-slot",
-        &["example bench hot-slot --keys 2000 --lacking 2000 --binary {orrery}"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- ring",
-        &["example bench ring --rounds 1"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
-    entry(
-        "cargo run --release -p kv --example bench -- --help",
-        &["example bench --help"],
-        Expect::Exits(0),
-        "reuses the test build",
-    ),
-    entry(
-        "cargo run --release -p kv --example ring_speed",
-        &["example ring_speed --rounds 1"],
-        Expect::Exits(0),
-        DEBUG,
-    ),
+    shown("cargo run -p harness --example checker_speed")
+        .with("--operations 2000", "fewer operations, and reuses the test build"),
+    shown("cargo run -p harness --example history_speed")
+        .with("--operations 1000 --seeds 1", "fewer operations, and reuses the test build"),
+    shown("cargo sim bench"),
+    shown("cargo run --release -p kv --example bench").with("--quick --out {dir}", DEBUG),
+    shown("cargo run --release -p kv --example bench -- redis").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- valkey").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- security").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- metrics").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- memory")
+        .with("--records 2000 --wait 0 --connections 50", DEBUG),
+    shown("cargo run --release -p kv --example bench -- disk recovery").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- disk quorum")
+        .with("--quick --pipeline 2", DEBUG),
+    shown("cargo run --release -p kv --example bench -- replicated")
+        .with("memory wait --quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- conditional")
+        .with("incr swap --quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- disk space").with("--quick", DEBUG),
+    shown("cargo run --release -p kv --example bench -- fsync")
+        .with("--rounds 1 --writes 10", DEBUG),
+    shown("cargo run --release -p kv --example bench -- rebalance")
+        .with("--trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}", DEBUG),
+    shown("cargo run --release -p kv --example bench -- shard-steps")
+        .with("--records 2000 --turns 2", DEBUG),
+    shown("cargo run --release -p kv --example bench -- failover").with("--seconds 1", DEBUG),
+    shown("cargo run --release -p kv --example bench -- large-values")
+        .with("--values 8 --size 100000 --seconds 1", DEBUG),
+    shown("cargo run --release -p kv --example bench -- log-storm").with("--seconds 1", DEBUG),
+    shown("cargo run --release -p kv --example bench -- hot-slot")
+        .with("--keys 2000 --lacking 2000 --binary {orrery}", DEBUG),
+    shown("cargo run --release -p kv --example bench -- ring").with("--rounds 1", DEBUG),
+    shown("cargo run --release -p kv --example bench -- --help").with("", "reuses the test build"),
+    shown("cargo run --release -p kv --example ring_speed").with("--rounds 1", DEBUG),
 ];
 
 /// The documented commands that have no entry.
@@ -858,7 +589,7 @@ fn manual_commands_match_the_entries() {
     assert!(stale.is_empty(), "entries for commands that are no longer documented: {stale:#?}");
 
     for entry in all() {
-        let is_same = entry.runs == [entry.documented];
+        let is_same = entry.commands() == [entry.documented];
         assert!(
             is_same || !entry.changed.is_empty(),
             "{} is changed without a reason",
@@ -1017,7 +748,7 @@ impl Scene {
     }
 
     fn play(mut self, entries: &[Entry]) {
-        for Entry { documented, runs, expect, changed } in entries {
+        for entry @ Entry { documented, expect, changed, .. } in entries {
             let changed = if changed.is_empty() { "" } else { &format!("  ({changed})") };
             if let Some(program) = missing_program(documented) {
                 // Write to stderr directly, because the test runner captures the output of passing tests.
@@ -1026,8 +757,8 @@ impl Scene {
                 std::io::Write::write_all(&mut std::io::stderr(), message.as_bytes()).unwrap();
                 continue;
             }
-            for text in *runs {
-                let words = self.words(text);
+            for text in entry.commands() {
+                let words = self.words(&text);
                 println!("{documented}\n    as {}{changed}", words.join(" "));
                 self.run(&words, *expect);
             }
