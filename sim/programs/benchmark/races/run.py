@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Measures how many races within one program `orrery-sim exec` finds, and how many a native loop finds.
 
+The programs are those of programs/, which are model-written, and the published races of cases.toml.
+
 A find counts only if its seed then fails twice more, with identical output. A program's twin is free of the race, and
 gets a third of the budget. Java gets four times the budget. Python programs run on the interpreter of this script.
 
@@ -25,7 +27,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from runner.install import InstallError
 from runner.simulator import build
 
-from races import sources
+from races import cases, sources
 from races.program import Language, Program
 from races.results import Result, to_json, to_table
 from races.search import Simulator, loop_natively
@@ -49,7 +51,7 @@ class Options(argparse.Namespace):
 def parse_options() -> tuple[Options, list[Program]]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("prefixes", nargs="*", metavar="NAME_OR_PREFIX", help="such as gap_seats or deadlock (default: all)")
+    add("prefixes", nargs="*", metavar="NAME_OR_PREFIX", help="such as gap_seats, deadlock or published (default: all)")
     add("--simulator", type=Path, metavar="PATH", help="the orrery-sim to measure (default: a release build)")
     add("--seconds", type=float, default=5, metavar="N", help="the CPU time of each search (default: 5)")
     add("--from", dest="first_seed", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
@@ -68,7 +70,10 @@ def parse_options() -> tuple[Options, list[Program]]:
     if options.directory and not options.directory.is_dir():
         parser.error(f"{options.directory} is not a directory")
 
-    programs = sources.load_programs(options.directory or sources.DEFAULT_DIRECTORY)
+    if options.directory:
+        programs = sources.load_programs(options.directory)
+    else:
+        programs = sources.load_programs(sources.DEFAULT_DIRECTORY) + cases.load_cases()
     if not programs:
         parser.error(f"{options.directory} has no programs")
     for prefix in options.prefixes:
