@@ -116,6 +116,15 @@ pub enum Annotation {
         /// The error.
         text: String,
     },
+    /// A stall that a program's seed has drawn.
+    DrawnStall {
+        /// The node.
+        node: u32,
+        /// The line with which a plan lists it.
+        line: String,
+        /// The time since the program has started, in microseconds.
+        uptime_us: u64,
+    },
 }
 
 impl Annotation {

@@ -310,6 +310,7 @@ pub(crate) struct Shared<S: System> {
     pub(crate) effects: Box<Effects<S>>,
     pub(crate) tuning: Option<Rc<dyn Any>>,
     pub(crate) conditions: Conditions,
+    pub(crate) listed_stalls: Vec<String>,
     /// The host's files, if the system has any.
     pub(crate) volume: Option<Volume>,
     /// Further features of the step, for aimed faults.

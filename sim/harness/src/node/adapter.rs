@@ -149,6 +149,7 @@ impl Host {
             context.now = Duration::from_micros(world.now_us);
             context.uptime = Duration::from_micros(world.uptime_us);
             context.conditions = world.conditions;
+            context.listed_stalls.clone_from(&world.listed_stalls);
             if self.has_hooks {
                 // Tokio's clock counts whole milliseconds of the run up to the start.
                 let started = Duration::from_millis(world.started_us / 1_000);

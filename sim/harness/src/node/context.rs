@@ -136,6 +136,7 @@ pub(crate) struct Context {
     pub(crate) exports: Option<Arc<Exports>>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
+    pub(crate) listed_stalls: Vec<String>,
     /// The number of restarts in the run, up to and including the start of this process.
     pub(crate) incarnation: u32,
     /// The flags that are set, each with whether the node has read it since the last report.
@@ -184,6 +185,7 @@ impl Context {
             host_reads: None,
             exports: None,
             conditions: Conditions::default(),
+            listed_stalls: Vec::new(),
             incarnation: 0,
             flags: flags.iter().map(|flag| (*flag, Cell::new(false))).collect(),
             now: Duration::ZERO,

@@ -320,6 +320,7 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
             // Programs have a story of their own.
             Annotation::Log { .. }
             | Annotation::Stall { .. }
+            | Annotation::DrawnStall { .. }
             | Annotation::CrashPoint { .. }
             | Annotation::OperationError { .. } => return,
         };

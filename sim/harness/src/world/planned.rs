@@ -23,6 +23,7 @@ impl<S: HasInvariants> World<S> {
             PlannedKind::ThreadStalls(node) => {
                 self.count_condition(node, on, |it| &mut it.thread_stalls);
             }
+            PlannedKind::ListedStall(node, ref line) => self.list_stall(node, line, on),
             PlannedKind::Clog(ref senders, ref receivers) => {
                 let stall =
                     Stall::Messages { senders: senders.clone(), receivers: receivers.clone() };
@@ -71,6 +72,16 @@ impl<S: HasInvariants> World<S> {
         let mut shared = host.io.0.borrow_mut();
         let count = field(&mut shared.conditions);
         *count = if on { *count + 1 } else { count.saturating_sub(1) };
+    }
+
+    fn list_stall(&mut self, node: u32, line: &str, on: bool) {
+        let Some(host) = self.host(node) else { return };
+        let listed = &mut host.io.0.borrow_mut().listed_stalls;
+        if on {
+            listed.push(line.into());
+        } else {
+            listed.extract_if(.., |other| other == line).next();
+        }
     }
 
     fn request_stop(&mut self, node: u32, is_upgrade: bool) {

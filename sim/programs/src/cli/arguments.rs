@@ -161,9 +161,24 @@ pub(super) struct Exec {
     /// The seed, or the first of several.
     #[arg(long, default_value_t = 0)]
     pub(super) seed: u64,
-    /// Run this many seeds, and stop at the first that fails.
+    /// Run this many seeds. Stop at the first that fails, and show the stalls that it needs.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
     pub(super) seeds: Option<u64>,
+    /// Start no seed after this much real time, such as 90s or 10m.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(super) time: Option<Duration>,
+    /// Run this many seeds at once. Their outputs keep their order [default: the number of cores].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_024))]
+    pub(super) jobs: Option<u64>,
+    /// Shrink the stalls of a failing seed for this much real time, or not at all with 0 [default: 30s].
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub(super) shrink_time: Option<Duration>,
+    /// Run the seed and the stalls that a search has saved in this file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "time"])]
+    pub(super) stalls: Option<PathBuf>,
+    /// Keep breakpoints out of the program's code. Threads then stall only after system calls.
+    #[arg(long)]
+    pub(super) no_breakpoints: bool,
     /// Set a variable, or pass on one of this shell's. The command inherits no others.
     #[arg(long, value_name = "NAME[=VALUE]")]
     pub(super) env: Vec<String>,

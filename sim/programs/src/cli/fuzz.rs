@@ -9,6 +9,7 @@ use harness::{low_level::text::one_line, specs::KvRequest};
 
 use crate::{
     config,
+    exec::schedule::Schedule,
     history::{self, Options},
     operations::{KeyValue, choice::WorkloadName},
     protocol::{Decoded, Exchange, HttpBuilder, HttpRequest, JsonLines, Protocol, RespBuilder},
@@ -39,9 +40,12 @@ pub fn history(bytes: &[u8]) -> bool {
     has_verdict
 }
 
-/// Loads the bytes as the file of a test, and runs nothing. Returns whether it is valid.
+/// Loads the bytes as the file of a test, and as one of stalls, and runs nothing. Returns whether it is a valid test.
 pub fn test_file(bytes: &[u8]) -> bool {
     let Ok(text) = text::file::read_from(bytes, 1) else { return false };
+    if let Err(error) = Schedule::parse(&text) {
+        assert_is_text(&error);
+    }
     config::parse(Path::new("/nonexistent/test.toml"), &text)
         .inspect_err(|error| assert_is_text(error))
         .is_ok()

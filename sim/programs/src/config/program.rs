@@ -43,6 +43,9 @@ impl Base {
         if let Some(policy) = role.restart {
             program = program.restart(policy);
         }
+        if role.breakpoints == Some(false) {
+            program = program.without_breakpoints();
+        }
         if role.allows_exit {
             program = program.allows_exit();
         }

@@ -67,6 +67,7 @@ pub(super) struct Role {
     pub(super) upgrade: Option<String>,
     #[serde(default)]
     pub(super) allows_exit: bool,
+    pub(super) breakpoints: Option<bool>,
     pub(super) reliable: Option<bool>,
     pub(super) tolerates: Option<u32>,
     pub(super) wipes: Option<u32>,

@@ -10,16 +10,20 @@ use std::{
 };
 
 use super::{
-    job::Job,
+    job::{Job, Observation},
     outcome::{Ending, Error, Output},
+    schedule::Schedule,
+    shrink::Shrinker,
 };
 use crate::{
     host::{directory_copy::DirectoryCopy, executable::Executable},
     launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
-    supervision::Event,
+    supervision::{Event, Input},
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The real time after which shrinking starts no further run.
+pub(crate) const DEFAULT_SHRINK_TIME: Duration = Duration::from_secs(30);
 const MAX_TIMEOUT_DAYS: u64 = 365;
 /// The maximum size of the two outputs that an [`Output`] holds.
 const MAX_OUTPUT_MEBIBYTES: usize = 64;
@@ -94,13 +98,29 @@ impl Command {
         self
     }
 
+    /// Keeps breakpoints out of its code, for a program that reads or copies that. Its threads then stall only after system calls.
+    pub fn without_breakpoints(mut self) -> Self {
+        self.recipe.refuses_breakpoints = true;
+        self
+    }
+
     /// Runs it with one seed, until its first process ends. More than 64 MiB of output stop it.
     ///
     /// # Errors
     ///
     /// Fails if it cannot start. A command that fails or hangs has an [`Output`].
     pub fn run(&self, seed: u64) -> Result<Output, Error> {
-        self.capture(&self.prepare().map_err(Error)?, seed)
+        self.capture(&self.prepare().map_err(Error)?, &Schedule::of_seed(seed))
+    }
+
+    /// Runs it with the seed and the stalls of a file that `orrery-sim exec` has saved.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file is invalid, or the command cannot start.
+    pub fn run_with_stalls(&self, path: impl AsRef<Path>) -> Result<Output, Error> {
+        let schedule = Schedule::read(path.as_ref()).map_err(Error)?;
+        self.capture(&self.prepare().map_err(Error)?, &schedule)
     }
 
     /// Runs it with each seed in turn, and returns the first run that does not exit with 0.
@@ -114,7 +134,7 @@ impl Command {
     ) -> Result<Option<Output>, Error> {
         let job = self.prepare().map_err(Error)?;
         for seed in seeds {
-            let output = self.capture(&job, seed)?;
+            let output = self.capture(&job, &Schedule::of_seed(seed))?;
             if !output.ending.is_success() {
                 return Ok(Some(output));
             }
@@ -122,7 +142,29 @@ impl Command {
         Ok(None)
     }
 
-    fn capture(&self, job: &Job, seed: u64) -> Result<Output, Error> {
+    /// Shrinks the stalls of a failing seed for up to 30 seconds, and describes those that are left, with their source lines.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot start, if the seed passes, or if its failure does not repeat.
+    pub fn explain(&self, seed: u64) -> Result<String, Error> {
+        let job = self.prepare().map_err(Error)?;
+        let input = || self.new_input();
+        let failed = job.run(&Schedule::of_seed(seed), &Observation::default(), input(), &mut |_| Ok(())).map_err(Error)?;
+        if failed.output.ending.is_success() {
+            return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
+        }
+
+        let race = Shrinker::new(&job, &failed, DEFAULT_SHRINK_TIME, &input, &mut |_| {}).shrink();
+        let race = race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
+        Ok([vec![race.summary()], race.lines].concat().join("\n"))
+    }
+
+    fn new_input(&self) -> Input {
+        Rc::new(RefCell::new(Cursor::new(self.input.clone())))
+    }
+
+    fn capture(&self, job: &Job, schedule: &Schedule) -> Result<Output, Error> {
         let mut stdout = Vec::new();
         let mut stderr = Vec::new();
         let mut keep = |event| {
@@ -138,9 +180,8 @@ impl Command {
             Ok(())
         };
 
-        let input = Rc::new(RefCell::new(Cursor::new(self.input.clone())));
-        let output = job.run(seed, input, &mut keep).map_err(Error)?;
-        Ok(Output { stdout, stderr, ..output })
+        let run = job.run(schedule, &Observation::default(), self.new_input(), &mut keep).map_err(Error)?;
+        Ok(Output { stdout, stderr, ..run.output })
     }
 
     /// Checks the options, finds the program, and reads the directory.
@@ -165,7 +206,7 @@ impl Command {
             None if self.read_only.is_empty() => DirectoryCopy::default(),
             None => return Err("`read_only` needs a `directory`".into()),
         };
-        Ok(Job { recipe, copy, timeout: self.timeout, traces: false, core_directory: None })
+        Ok(Job { recipe, copy, timeout: self.timeout })
     }
 
     /// Returns the recipe with its executable.

@@ -1,6 +1,8 @@
 //! A command that is ready to run, and the loop that runs it.
 
 use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::{AtomicBool, Ordering}},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::PathBuf,
     time::Duration,
@@ -11,7 +13,10 @@ use harness::{
     guest::{LoneMachine, Machine},
 };
 
-use super::outcome::{Ending, Output};
+use super::{
+    outcome::{Ending, Output},
+    schedule::Schedule,
+};
 use crate::{
     host::directory_copy::DirectoryCopy,
     launch::{
@@ -19,10 +24,16 @@ use crate::{
         recipe::{Recipe, temporary_entry},
         target::Supervisor,
     },
-    supervision::{Event, Exit, Input, MAX_GAPS, Mode},
+    supervision::{
+        Event, Exit, Input, MAX_GAPS, Mode, Step,
+        stall::{OrderNote, Stall},
+    },
 };
 
 const HOST_NAME: &str = "node";
+/// The number of stalls that a run lists, and that of its latest notes.
+pub(super) const MAX_STALLS: usize = 10_000;
+const MAX_NOTES: usize = 1_000;
 
 /// Takes a command's events as they occur. It can stop the command, with the ending that it returns.
 pub(crate) type Sink<'a> = &'a mut dyn FnMut(Event) -> Result<(), Ending>;
@@ -31,89 +42,127 @@ pub(crate) struct Job {
     pub(super) recipe: Recipe,
     pub(super) copy: DirectoryCopy,
     pub(super) timeout: Duration,
-    /// Whether its system calls are among its events.
+}
+
+/// What a run observes beside the command's output.
+#[derive(Clone, Default)]
+pub(crate) struct Observation {
+    /// Whether its system calls are among its events, and its stalls have notes.
     pub(crate) traces: bool,
+    /// Whether it describes the threads of a command that it has to stop.
+    pub(crate) describes_threads: bool,
     /// Where its core files go, if it writes any.
     pub(crate) core_directory: Option<PathBuf>,
+    /// Another thread sets this to stop the run.
+    pub(crate) is_cancelled: Arc<AtomicBool>,
+}
+
+impl Observation {
+    fn core_prefix(&self, seed: u64) -> Option<PathBuf> {
+        Some(self.core_directory.as_ref()?.join(format!("seed-{seed}")))
+    }
+}
+
+/// One run of a command.
+pub(crate) struct Run {
+    pub(crate) output: Output,
+    pub(crate) stalls: Vec<Stall>,
+    pub(crate) notes: VecDeque<OrderNote>,
+    /// The lines that describe its threads.
+    pub(crate) threads: Vec<String>,
 }
 
 impl Job {
     /// Runs it on a new machine. What it writes goes only to the sink.
-    pub(crate) fn run(&self, seed: u64, input: Input, sink: Sink<'_>) -> Result<Output, String> {
+    pub(crate) fn run(&self, schedule: &Schedule, observation: &Observation, input: Input, sink: Sink<'_>) -> Result<Run, String> {
         // The supervisor unwinds with a violation if it loses control of a process.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_to_end(seed, input, sink)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_to_end(schedule, observation, input, sink)));
         outcome.unwrap_or_else(|panic| match panic.downcast::<Violation>() {
             Ok(violation) => Err(violation.what),
             Err(panic) => resume_unwind(panic),
         })
     }
 
-    fn core_prefix(&self, seed: u64) -> Option<PathBuf> {
-        Some(self.core_directory.as_ref()?.join(format!("seed-{seed}")))
-    }
-
-    fn start(&self, machine: &Machine<'_>, seed: u64, input: Input) -> Result<Supervisor, String> {
+    fn start(&self, machine: &Machine<'_>, schedule: &Schedule, observation: &Observation, input: Input) -> Result<Supervisor, String> {
         self.copy.tree.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
         launch.mode = Mode::Command(input);
-        launch.core_prefix = self.core_prefix(seed);
+        launch.cores = schedule.cores();
+        launch.core_prefix = observation.core_prefix(schedule.seed);
         launch.host_paths.extend(self.copy.shown.iter().filter_map(|it| temporary_entry(it)));
 
-        Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
-            .map_err(|violation| violation.what)
+        let mut supervisor = Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
+            .map_err(|violation| violation.what)?;
+        supervisor.stall_threads(&schedule.stalling, observation.traces);
+        Ok(supervisor)
     }
 
-    fn run_to_end(&self, seed: u64, input: Input, sink: Sink<'_>) -> Result<Output, String> {
-        let mut host = LoneMachine::new(HOST_NAME, seed);
-        let mut supervisor = self.start(&host.machine(), seed, input)?;
+    /// Returns the ending of a command that has had this step, or else moves the clock to its next.
+    fn ending_after(&self, step: &Step, host: &mut LoneMachine) -> Option<Ending> {
+        if let Some(failure) = &step.failure {
+            return Some(Ending::Exceeded(failure.what.clone()));
+        }
+        match step.exit {
+            Some(Exit::Code(code)) => return Some(Ending::Exited(code as u8)),
+            Some(Exit::Signal { number, .. }) => return Some(Ending::Signaled(number as u8)),
+            None => {}
+        }
 
-        // Half of the seeds stall threads. The default one keeps the timing of an idle machine.
-        supervisor.stall_threads(!seed.is_multiple_of(2));
+        match host.advance(step.deadline) {
+            Ok(Some(uptime)) => (uptime > self.timeout).then_some(Ending::TimedOut(self.timeout)),
+            Ok(None) => Some(Ending::Deadlocked),
+            Err(limit) => Some(Ending::Exceeded(format!("exceeds a limit: {}", limit.what))),
+        }
+    }
+
+    fn run_to_end(&self, schedule: &Schedule, observation: &Observation, input: Input, sink: Sink<'_>) -> Result<Run, String> {
+        let seed = schedule.seed;
+        let mut host = LoneMachine::new(HOST_NAME, seed);
+        let mut supervisor = self.start(&host.machine(), schedule, observation, input)?;
 
         let mut not_checked = Vec::new();
+        let mut stalls = Vec::new();
+        let mut notes = VecDeque::new();
         let mut hash = 0;
         let ending = loop {
+            if observation.is_cancelled.load(Ordering::Relaxed) {
+                return Err("the run was cancelled".into());
+            }
+
             let machine = host.machine();
-            let step = supervisor.run(machine.uptime(), machine.now(), self.traces);
+            let mut step = supervisor.run(machine.uptime(), machine.now(), observation.traces);
             hash = step.digest.unwrap_or(hash);
-            not_checked.extend(step.gaps);
+            not_checked.append(&mut step.gaps);
+            stalls.extend(step.stalls.drain(..).take(MAX_STALLS - stalls.len()));
+            notes.extend(step.order_notes.drain(..));
+            notes.drain(..notes.len().saturating_sub(MAX_NOTES));
 
-            let cores = step.cores.into_iter().map(Event::Core);
-            if let Err(ending) = step.events.into_iter().chain(cores).try_for_each(&mut *sink) {
+            let cores = step.cores.drain(..).map(Event::Core);
+            let passed_on = step.events.drain(..).chain(cores).try_for_each(&mut *sink);
+            if let Some(ending) = passed_on.err().or_else(|| self.ending_after(&step, &mut host)) {
                 break ending;
-            }
-            if let Some(failure) = step.failure {
-                break Ending::Exceeded(failure.what);
-            }
-            match step.exit {
-                Some(Exit::Code(code)) => break Ending::Exited(code as u8),
-                Some(Exit::Signal { number, .. }) => break Ending::Signaled(number as u8),
-                None => {}
-            }
-
-            match host.advance(step.deadline) {
-                Ok(Some(uptime)) if uptime <= self.timeout => {}
-                Ok(Some(_)) => break Ending::TimedOut(self.timeout),
-                Ok(None) => break Ending::Deadlocked,
-                Err(limit) => break Ending::Exceeded(format!("exceeds a limit: {}", limit.what)),
             }
         };
 
         let is_stopped = !matches!(ending, Ending::Exited(_) | Ending::Signaled(_));
-        if is_stopped && let Some(prefix) = self.core_prefix(seed) {
+        if is_stopped && let Some(prefix) = observation.core_prefix(seed) {
             for core in supervisor.write_cores(&prefix) {
                 // The command already has its ending.
                 let _ = sink(Event::Core(core));
             }
         }
+        let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
+        let threads = if is_stuck && observation.describes_threads { supervisor.describe_threads() } else { Vec::new() };
 
         for path in &self.copy.omitted {
             not_checked
                 .push(format!("{path:?} is a socket, a FIFO or a device, and was not copied"));
         }
         not_checked.truncate(MAX_GAPS);
-        Ok(Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash })
+
+        let output = Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash };
+        Ok(Run { output, stalls, notes, threads })
     }
 }

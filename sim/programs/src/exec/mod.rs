@@ -15,7 +15,10 @@
 mod command;
 pub(crate) mod job;
 mod outcome;
+pub(crate) mod schedule;
+pub(crate) mod shrink;
 
+pub(crate) use self::command::DEFAULT_SHRINK_TIME;
 pub use self::{
     command::Command,
     outcome::{Ending, Error, Output},

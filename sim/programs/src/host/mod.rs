@@ -1,5 +1,6 @@
-//! What a test takes from the host: its executables, and copies of its files.
+//! What a test takes from the host: its executables, copies of its files, and a cache.
 
+pub(crate) mod cache;
 pub(crate) mod directory_copy;
 pub(crate) mod executable;
 pub(crate) mod file_tree;

@@ -40,7 +40,7 @@ use crate::{
         target::Supervisor,
     },
     protocol::Decoded,
-    supervision::{Exit, Mode, Step},
+    supervision::{Exit, Mode, Step, stall::Stalling},
 };
 
 /// The number of the latest refusals that an error names.
@@ -141,7 +141,12 @@ impl<S: Spec> Instance<S> {
         }
 
         for stall in &step.stalls {
-            machine.note_stall(stall);
+            if machine.listed_stalls().is_empty() {
+                machine.record_drawn_stall(stall);
+            }
+        }
+        for note in &step.order_notes {
+            machine.note_stall(&note.text);
         }
         self.report_cores(std::mem::take(&mut step.cores));
         self.read_output(&step, machine)?;
@@ -341,6 +346,16 @@ impl<S: Spec> Instance<S> {
     }
 }
 
+/// Returns the source of a node's stalls in this step.
+fn stalling_of(machine: &Machine<'_>) -> Result<Stalling, Violation> {
+    if machine.listed_stalls().is_empty() {
+        return Ok(if machine.stalls_threads() { Stalling::Drawn } else { Stalling::Off });
+    }
+
+    let stalls: Result<_, String> = machine.listed_stalls().iter().map(|line| line.parse()).collect();
+    stalls.map(Stalling::Listed).map_err(|error| Violation::new(CONFIGURATION, error))
+}
+
 impl<S: Spec> Guest for Instance<S> {
     type Spec = S;
 
@@ -427,7 +442,7 @@ impl<S: Spec> Guest for Instance<S> {
                 self.restart_at = Some(if has_program { uptime + GRACE_PERIOD } else { uptime });
             }
 
-            supervisor.stall_threads(machine.stalls_threads());
+            supervisor.stall_threads(&stalling_of(machine)?, machine.keeps_text());
             let step = supervisor.run(uptime, machine.now(), machine.keeps_text());
             deadline = self.report(step, machine)?;
         }

@@ -19,7 +19,7 @@ use crate::{
         executable::{CommandLine, search_path},
     },
     supervision::{
-        Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES, USER,
+        CORES, Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES, USER,
         USER_PROGRAMS,
     },
 };
@@ -65,6 +65,7 @@ pub(crate) struct Recipe {
     pub(crate) readiness: Option<Readiness>,
     pub(crate) start_limit: Duration,
     pub(crate) allows_exit: bool,
+    pub(crate) refuses_breakpoints: bool,
     pub(crate) setup: Vec<CommandLine>,
     /// All commands that may run beside the program. The host's files that they name must be visible.
     pub(crate) commands: Vec<CommandLine>,
@@ -229,6 +230,8 @@ impl Recipe {
             seed,
             scheduler_seed: seed,
             min_sleep: Duration::ZERO,
+            cores: CORES,
+            has_breakpoints: !self.refuses_breakpoints,
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),

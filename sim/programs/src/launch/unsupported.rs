@@ -7,7 +7,7 @@ use harness::{
     guest::{CONFIGURATION, Machine, Network, Volume},
 };
 
-use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step};
+use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step, stall::Stalling};
 
 const REASON: &str = "programs run only in a test that is built for x86_64-unknown-linux-gnu, because the supervisor uses its ptrace and seccomp";
 
@@ -35,7 +35,11 @@ impl Supervisor {
 
     pub(crate) fn kill_command(&mut self, _: u32) {}
 
-    pub(crate) fn stall_threads(&mut self, _: bool) {}
+    pub(crate) fn stall_threads(&mut self, _: &Stalling, _: bool) {}
+
+    pub(crate) fn describe_threads(&self) -> Vec<String> {
+        match *self {}
+    }
 
     pub(crate) fn begin_phase(&mut self, _: &Machine<'_>) {}
 

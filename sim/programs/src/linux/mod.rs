@@ -9,6 +9,7 @@
 
 mod abi;
 mod boot;
+mod code;
 mod kernel;
 mod platform;
 mod supervisor;

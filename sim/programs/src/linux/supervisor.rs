@@ -19,7 +19,7 @@ use super::{
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
 };
-use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step};
+use crate::supervision::{Capture, CoreFile, Launch, ProcessArguments, Step, stall::Stalling};
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub(crate) struct Supervisor {
@@ -146,9 +146,14 @@ impl Supervisor {
         }
     }
 
-    /// Sets whether single threads are delayed at times.
-    pub(crate) fn stall_threads(&mut self, is_on: bool) {
-        self.kernel.threads.stalls.is_on = is_on;
+    /// Sets when single threads are delayed. `traces` is whether the next steps are traced.
+    pub(crate) fn stall_threads(&mut self, stalling: &Stalling, traces: bool) {
+        self.kernel.threads.stalls.follow(stalling, traces);
+    }
+
+    /// Describes what each thread waits for, and its stack.
+    pub(crate) fn describe_threads(&self) -> Vec<String> {
+        self.kernel.describe_threads()
     }
 
     /// Sends SIGTERM to the first process, or to all if that has detached them.

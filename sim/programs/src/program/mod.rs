@@ -235,6 +235,12 @@ impl Program {
         self
     }
 
+    /// Keeps breakpoints out of its code, for a program that reads or copies that. Its threads then stall only after system calls.
+    pub fn without_breakpoints(mut self) -> Self {
+        self.recipe.refuses_breakpoints = true;
+        self
+    }
+
     /// Sets what follows its exit. By default that fails the run.
     pub fn restart(mut self, policy: Restart) -> Self {
         self.restart = Some(policy);

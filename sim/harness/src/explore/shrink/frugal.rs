@@ -64,6 +64,7 @@ where
     // The rest only makes the story easier to read, so the result is complete without it.
     shrinker.max_seeds = 1;
     shrinker.simplify_platform();
+    shrinker.cut_stalls();
     Some(shrinker.best)
 }
 

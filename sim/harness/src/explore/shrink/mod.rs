@@ -21,6 +21,7 @@ pub(crate) mod frugal;
 mod passes;
 mod rounds;
 mod shrinker;
+mod stalls;
 
 pub(crate) use self::shrinker::is_same_failure;
 pub use self::{

@@ -69,7 +69,7 @@ pub(super) struct Shrinker<'a, S: HasProperties, C, R, P> {
     /// Whether a candidate is within the fault budget. Any other is rejected without a run.
     pub(super) is_fair: fn(&TunedPlan<S, C>) -> bool,
     pub(super) simpler_clusters: fn(&C, u32) -> Vec<C>,
-    run: &'a R,
+    pub(super) run: &'a R,
     progress: &'a P,
     pub(super) best: ShrinkResult<TunedPlan<S, C>>,
     deadline: Instant,

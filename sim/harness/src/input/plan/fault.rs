@@ -53,6 +53,7 @@ impl PlannedFault {
             | PlannedKind::GracefulStop(_)
             | PlannedKind::Kill(_)
             | PlannedKind::ThreadStalls(_)
+            | PlannedKind::ListedStall(_, _)
             | PlannedKind::AtSite(_)
             | PlannedKind::Upgrade(_) => {}
         }
@@ -81,6 +82,7 @@ impl PlannedFault {
             | PlannedKind::GracefulStop(_)
             | PlannedKind::Kill(_)
             | PlannedKind::ThreadStalls(_)
+            | PlannedKind::ListedStall(_, _)
             | PlannedKind::Upgrade(_) => Ok(()),
             PlannedKind::AtSite(fault) => {
                 within("a fault's effect_us", fault.effect_us, 0..=MAX_US)
@@ -140,10 +142,12 @@ pub enum PlannedKind {
     /// The processes of these nodes die, and restart when the fault ends. Their kernels close their streams, and keep their page
     /// caches.
     Kill(Vec<u32>),
-    /// Single threads of the node's program are delayed at system calls and atomic instructions, while the others go on.
+    /// Single threads of the node's program are delayed at places that the seed draws, while the others go on.
     ThreadStalls(u32),
     /// A fault waits for a place in a program's code.
     AtSite(SiteFault),
+    /// One thread of the node's program is delayed at one place, which the line describes. No other stalls are drawn meanwhile.
+    ListedStall(u32, String),
 }
 
 /// The numbers of active faults that act within one node.
@@ -188,7 +192,7 @@ impl PlannedKind {
             Self::Corruption(_) => FaultType::Corruption,
             Self::GracefulStop(_) => FaultType::GracefulStop,
             Self::Upgrade(_) => FaultType::Upgrade,
-            Self::ThreadStalls(_) => FaultType::ThreadStall,
+            Self::ThreadStalls(_) | Self::ListedStall(..) => FaultType::ThreadStall,
             Self::AtSite(_) => FaultType::AtSite,
         }
     }
@@ -218,6 +222,7 @@ impl PlannedKind {
             | Self::GracefulStop(node)
             | Self::Upgrade(node)
             | Self::ThreadStalls(node)
+            | Self::ListedStall(node, _)
             | Self::TaskReordering(node) => vec![*node],
             Self::Kill(nodes) | Self::AtSite(SiteFault { nodes, .. }) => nodes.clone(),
             Self::StreamReset(from, to) | Self::LateDuplicate { from, to, .. } => vec![*from, *to],
@@ -248,6 +253,7 @@ impl PlannedKind {
             Self::Upgrade(node) => format!("n{node} is stopped with SIGTERM, for an upgrade"),
             Self::Kill(killed) => format!("kill of {}", nodes(killed)),
             Self::ThreadStalls(node) => format!("threads of n{node} stall at times"),
+            Self::ListedStall(node, _) => format!("a stall waits for a thread of n{node}"),
             Self::AtSite(fault) => {
                 format!("a fault waits for {} of {}", fault.site, nodes(&fault.nodes))
             }
@@ -274,6 +280,7 @@ impl PlannedKind {
             Self::Kill(killed) => format!("{} may restart", nodes(killed)),
             Self::ThreadStalls(node) => format!("the stalls of n{node}'s threads end"),
             Self::AtSite(_)
+            | Self::ListedStall(..)
             | Self::StreamReset(..)
             | Self::LateDuplicate { .. }
             | Self::FileCrashPoint { .. }

@@ -7,6 +7,7 @@ use crate::{
     disk::volume::Volume,
     events::annotation::Annotation,
     node::{
+        checks::micros,
         context::{Context, GuestEffects, RequestId},
         link::{Command, ProcessLink},
         task::{Instruction, TaskId},
@@ -136,6 +137,17 @@ impl Machine<'_> {
     /// Returns whether its threads must stall at times.
     pub fn stalls_threads(&self) -> bool {
         self.context.conditions.thread_stalls > 0
+    }
+
+    /// Returns the lines of the stalls that the plan lists for it at present.
+    pub fn listed_stalls(&self) -> &[String] {
+        &self.context.listed_stalls
+    }
+
+    /// Reports the line of a stall that it has drawn, so that shrinking can list it.
+    pub fn record_drawn_stall(&mut self, line: impl Display) {
+        let uptime_us = micros(self.uptime());
+        self.annotate(|node| Annotation::DrawnStall { node, line: line.to_string(), uptime_us });
     }
 
     /// Returns whether the node must start its newer program.

@@ -193,7 +193,7 @@ impl<'a> Analysis<'a> {
                 }
             }
             _ if item.is_directive => 90,
-            (_, Source::Disk | Source::Command) => 79,
+            (_, Source::Disk | Source::Command | Source::ListedStall) => 79,
             (_, Source::CommandResult) if index < self.audit => 45,
             (_, Source::Log) if index >= self.load => self.log_weight(index),
             (_, Source::File) if is_news => 28,

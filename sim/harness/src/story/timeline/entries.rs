@@ -167,7 +167,7 @@ fn describe(item: &Item, faults: usize) -> Option<(String, String)> {
         (_, Source::File) => ("file".into(), short_names(&text)),
         (_, Source::Disk) => ("disk".into(), short_names(&text)),
         (_, Source::Log) => plain("log"),
-        (_, Source::Stall) => plain("stall"),
+        (_, Source::Stall | Source::ListedStall) => plain("stall"),
         (_, Source::Command | Source::CommandResult) => plain("command"),
         (Kind::Phase, _) => plain("phase"),
         _ => plain("note"),

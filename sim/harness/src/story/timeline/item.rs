@@ -75,6 +75,8 @@ pub(super) enum Source {
     /// The effect of a power failure or of corruption on files.
     Disk,
     Stall,
+    /// A stall that the plan lists, and that shrinking has therefore kept.
+    ListedStall,
     Command,
     CommandResult,
     /// A fault within a step, and not between two.

@@ -7,7 +7,6 @@ pub(crate) type Id = u32;
 
 /// The user and the group of every program. Some servers refuse to run as root.
 pub(crate) const USER_ID: u32 = 1_000;
-pub(crate) const CORES: u64 = 2;
 /// The memory that the machine claims to have.
 pub(crate) const MEMORY_BYTES: u64 = 2 << 30;
 /// The size that the disk claims to have. Some servers stop writing below tens of gigabytes.

@@ -21,7 +21,7 @@ use crate::{
         abi::{Call, Id, errno_of},
         trace::signal_symbol,
     },
-    supervision::{Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine},
+    supervision::{Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine, stall::{NoteKind, OrderNote, Stall}},
 };
 
 /// The maximum output of one start of a program.
@@ -101,10 +101,17 @@ impl Recorder {
         }
     }
 
-    /// Adds a stall to the trace, and to those that a story may show.
-    pub(crate) fn trace_stall(&mut self, thread: Id, name: &str, what: &str, instruction: u64) {
-        self.trace(format!("thread {thread}: {what}, at {instruction:#x}"));
-        self.step.stalls.push(format!("thread {thread}{name} {what}"));
+    pub(crate) fn trace_stall(&mut self, thread: Id, what: &str) {
+        self.trace(format!("thread {thread}: {what}"));
+    }
+
+    pub(crate) fn record_stall(&mut self, stall: Stall) {
+        self.step.stalls.push(stall);
+    }
+
+    /// Adds a remark on the order of threads, which a report may show.
+    pub(crate) fn note_order(&mut self, kind: NoteKind, text: String) {
+        self.step.order_notes.push(OrderNote { kind, text });
     }
 
     /// Adds a call to the hash.

@@ -102,9 +102,7 @@ impl Kernel {
         let session = Session::new(cache);
         session.set_cpu_account(launch.cpu_account.clone());
 
-        let role = launch.roles.iter().find(|(_, nodes)| nodes.contains(&launch.node));
-        let replicas = role.map_or(1, |(_, nodes)| nodes.len() as u64);
-        let mut threads = Threads::new(launch.scheduler_seed, first_id, replicas);
+        let mut threads = Threads::new(launch, first_id);
         let network = NetworkStack::new(launch, network, volume.kernel_memory());
         Self {
             clock: Clock::new(threads.draw_start_delay(), monotonic + downtime),

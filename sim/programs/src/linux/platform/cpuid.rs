@@ -1,4 +1,4 @@
-//! The processor that CPUID describes: a Haswell with two cores, which has the level x86-64-v3.
+//! The processor that CPUID describes: a Haswell, which has the level x86-64-v3.
 //!
 //! It lacks the instructions that are not deterministic, such as RDRAND, and any that the host lacks. The numbers of the
 //! leaves and bits are those of Intel's manual, volume 2.
@@ -11,7 +11,7 @@ use std::{
 
 use zerocopy::FromBytes;
 
-use crate::linux::abi::{CORES, padded};
+use crate::linux::abi::padded;
 
 const MAX_LEAF: u32 = 0xd;
 const MAX_EXTENDED_LEAF: u32 = 0x8000_0008;
@@ -52,10 +52,10 @@ fn host(leaf: u32, subleaf: u32) -> [u32; 4] {
 }
 
 /// Describes a cache. Its kind is 1 for data, 2 for instructions, and 3 for both.
-fn cache(level: u32, kind: u32, kib: u32) -> [u32; 4] {
+fn cache(level: u32, kind: u32, kib: u32, cores: u32) -> [u32; 4] {
     let sets = (kib << 10) / LINE_BYTES / WAYS;
     [
-        (CORES as u32 - 1) << 26 | 1 << 8 | level << 5 | kind,
+        (cores - 1) << 26 | 1 << 8 | level << 5 | kind,
         (WAYS - 1) << 22 | (LINE_BYTES - 1),
         sets - 1,
         0,
@@ -63,9 +63,8 @@ fn cache(level: u32, kind: u32, kib: u32) -> [u32; 4] {
 }
 
 /// Returns `eax`, `ebx`, `ecx` and `edx`.
-pub(super) fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
+pub(super) fn cpuid(leaf: u32, subleaf: u32, cores: u32) -> [u32; 4] {
     let text = u32::from_le_bytes;
-    let cores = CORES as u32;
 
     match (leaf, subleaf) {
         (0, _) => [MAX_LEAF, text(*b"Genu"), text(*b"ntel"), text(*b"ineI")],
@@ -79,10 +78,10 @@ pub(super) fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
 
         // The only descriptor refers to leaf 4.
         (2, _) => [0xff01, 0, 0, 0],
-        (4, 0) => cache(1, 1, 32),
-        (4, 1) => cache(1, 2, 32),
-        (4, 2) => cache(2, 3, 256),
-        (4, 3) => cache(3, 3, 8_192),
+        (4, 0) => cache(1, 1, 32, cores),
+        (4, 1) => cache(1, 2, 32, cores),
+        (4, 2) => cache(2, 3, 256, cores),
+        (4, 3) => cache(3, 3, 8_192, cores),
 
         // The levels of the topology: one thread in a core, and the cores of the package.
         (0xb, 0) => [0, 1, 0x100, 0],

@@ -15,6 +15,7 @@ pub(super) fn emulate_instruction(
     thread: RealThread,
     registers: &mut Registers,
     counter: u64,
+    cores: u32,
 ) -> Option<Emulated> {
     match thread.read(registers.rip, 3).ok()?[..] {
         // RDTSC.
@@ -26,7 +27,7 @@ pub(super) fn emulate_instruction(
         }
         // CPUID.
         [0x0f, 0xa2, _] => {
-            let answer = cpuid(registers.rax as u32, registers.rcx as u32);
+            let answer = cpuid(registers.rax as u32, registers.rcx as u32, cores);
             [registers.rax, registers.rbx, registers.rcx, registers.rdx] = answer.map(u64::from);
             registers.rip += 2;
             return Some(Emulated::Cpuid);

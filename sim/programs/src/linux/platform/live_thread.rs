@@ -1,6 +1,6 @@
 //! The control of a thread that has a real process.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use harness::Violation;
 use libc::c_int;
@@ -9,7 +9,7 @@ use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
-    atomics::{Search, find_atomic},
+    breakpoints::{BreakpointKind, DebugRegisters, Patch, apply, breakpoint_kind, set_debug_registers, step_over, step_within},
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
     loaded_program::{LoadedProgram, prepare_program},
@@ -36,8 +36,24 @@ pub(crate) enum Trap {
     Counter,
     /// An instruction has faulted. The thread must enter a handler, or end.
     Fault { signal: c_int, instruction: u64 },
+    /// It has executed the `int3` at this address, which may be the program's own. If so, it has faulted.
+    Breakpoint(u64),
+    /// It has reached the address in one of its debug registers.
+    DebugRegister(u64),
     /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
     Spin { instruction: u64, is_computing: bool },
+}
+
+/// The conditions under which a thread runs its own code.
+#[derive(Clone, Copy, Hash)]
+pub(crate) struct Resumption {
+    /// The value of the time-stamp counter.
+    pub(crate) counter: u64,
+    pub(crate) cores: u32,
+    /// The first byte of its next instruction, if it must pass the breakpoint there.
+    pub(crate) original: Option<u8>,
+    /// They belong to each request, because a snapshot does not keep them.
+    pub(crate) debug_registers: DebugRegisters,
 }
 
 /// A real thread. It is stopped, except within [`run`](Self::run).
@@ -50,12 +66,13 @@ pub(super) struct LiveThread {
     is_dirty: bool,
     /// The number of ticks in its present turn.
     ticks: u32,
+    debug_registers: DebugRegisters,
 }
 
 /// Starting and ending.
 impl LiveThread {
     pub(super) fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
-        Self { thread, leader, registers, is_dirty: true, ticks: 0 }
+        Self { thread, leader, registers, is_dirty: true, ticks: 0, debug_registers: DebugRegisters::default() }
     }
 
     /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
@@ -93,6 +110,7 @@ impl LiveThread {
         // The thread has stopped within `execve`, and must leave it before it can make a call for us.
         self.thread.advance();
         self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        self.debug_registers = DebugRegisters::default();
         prepare_program(self.thread, &self.registers)
     }
 
@@ -156,16 +174,15 @@ impl LiveThread {
 
 /// Running.
 impl LiveThread {
-    /// Runs the thread up to its next trap, with this value in the time-stamp counter. If its present call has no
-    /// result, the real kernel makes it first.
-    pub(super) fn run(&mut self, counter: u64) -> Trap {
-        if std::mem::take(&mut self.is_dirty) {
-            self.thread.set_registers(self.registers);
-        }
+    /// Runs the thread up to its next trap. If its present call has no result, the real kernel makes it first.
+    pub(super) fn run(&mut self, resumption: &Resumption) -> Trap {
+        self.prepare_to_run(resumption.debug_registers);
 
+        let passage = resumption.original.map(|byte| step_over(self.thread, self.registers.rip, byte));
+        let mut fault = passage.and_then(Result::err);
         let trap = loop {
-            let stop = self.thread.resume(None);
-            if let Some(trap) = self.trap_at(stop, counter) {
+            let stop = fault.take().unwrap_or_else(|| self.thread.resume(None));
+            if let Some(trap) = self.trap_at(stop, resumption) {
                 break trap;
             }
         };
@@ -177,18 +194,17 @@ impl LiveThread {
         trap
     }
 
-    /// Steps the thread past some atomic instructions and up to the next, unless a trap or the limit comes first.
-    pub(super) fn step_to_atomic(&mut self, skipped: u64, limit: u32) -> Search {
+    fn prepare_to_run(&mut self, debug_registers: DebugRegisters) {
         if std::mem::take(&mut self.is_dirty) {
             self.thread.set_registers(self.registers);
         }
-        let search = find_atomic(self.thread, skipped, limit);
-        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        search
+        if std::mem::replace(&mut self.debug_registers, debug_registers) != debug_registers {
+            set_debug_registers(self.thread, debug_registers);
+        }
     }
 
     /// Handles a stop, and returns the trap that it is, if any.
-    fn trap_at(&mut self, stop: Stop, counter: u64) -> Option<Trap> {
+    fn trap_at(&mut self, stop: Stop, resumption: &Resumption) -> Option<Trap> {
         match stop {
             Stop::Call => {
                 // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
@@ -198,8 +214,8 @@ impl LiveThread {
                 Some(Trap::Call)
             }
             // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
-            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, counter)),
-            Stop::Signal(signal) => self.trap_at_signal(signal, counter),
+            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, resumption)),
+            Stop::Signal(signal) => self.trap_at_signal(signal, resumption),
             other => lost_control(format_args!("it has stopped with {other:?}")),
         }
     }
@@ -216,11 +232,11 @@ impl LiveThread {
         Ok(Some(Trap::Spin { instruction: self.registers.rip, is_computing }))
     }
 
-    fn trap_at_signal(&mut self, signal: Signal, counter: u64) -> Option<Trap> {
+    fn trap_at_signal(&mut self, signal: Signal, resumption: &Resumption) -> Option<Trap> {
         // The kernel reports a trapped instruction as a segmentation fault.
         let mut registers = self.thread.registers();
         if signal == Signal::SIGSEGV
-            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, counter)
+            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, resumption.counter, resumption.cores)
         {
             self.thread.set_registers(registers);
             self.registers = registers;
@@ -229,12 +245,43 @@ impl LiveThread {
 
         // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
         // Any other real signal comes at a real time, and is discarded.
-        if !FAULTS.contains(&signal) || self.thread.signal_code() <= 0 {
-            return None;
-        }
+        let code = FAULTS.contains(&signal).then(|| self.thread.signal_code()).filter(|code| *code > 0)?;
 
         self.registers = registers;
-        Some(Trap::Fault { signal: signal as c_int, instruction: registers.rip })
+        Some(match breakpoint_kind(code).filter(|_| signal == Signal::SIGTRAP) {
+            Some(BreakpointKind::Software) => Trap::Breakpoint(registers.rip - 1),
+            Some(BreakpointKind::Hardware) => Trap::DebugRegister(registers.rip),
+            None => Trap::Fault { signal: signal as c_int, instruction: registers.rip },
+        })
+    }
+}
+
+/// Breakpoints.
+impl LiveThread {
+    pub(super) fn patch(&self, patches: &[Patch]) {
+        for patch in patches {
+            apply(self.thread, *patch);
+        }
+    }
+
+    /// Moves the thread back to the instruction whose `int3` it has executed.
+    pub(super) fn rewind_breakpoint(&mut self) {
+        self.registers.rip -= 1;
+        self.is_dirty = true;
+    }
+
+    /// Returns whether the host lets the thread have debug registers, which some sandboxes do not.
+    pub(super) fn has_debug_registers(&mut self) -> bool {
+        let is_accepted = set_debug_registers(self.thread, [SCRATCH, 0, 0, 0]);
+        set_debug_registers(self.thread, self.debug_registers);
+        is_accepted
+    }
+
+    /// Runs up to `steps` instructions of the thread, as long as they are within some ranges.
+    pub(super) fn step_within(&mut self, ranges: &[Range<u64>], steps: u64) {
+        self.prepare_to_run(DebugRegisters::default());
+        step_within(self.thread, ranges, steps);
+        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
     }
 }
 

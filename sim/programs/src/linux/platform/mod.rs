@@ -5,8 +5,10 @@
 //! them. [`FileMemory`], [`SharedMemory`] and [`HostFiles`] are the other real resources of a program.
 
 mod affinity;
-mod atomics;
+mod backtrace;
+mod breakpoints;
 mod cache;
+mod code_map;
 mod core_file;
 mod cpuid;
 mod file_memory;
@@ -26,13 +28,14 @@ mod vdso;
 
 pub(crate) use self::{
     affinity::Binding,
-    atomics::Search,
+    breakpoints::{DebugRegisters, INT3, Patch},
     cache::Session,
+    code_map::Module,
     core_file::{CoreProcess, CoreThread, FatalSignal},
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
     launch::REAL_DESCRIPTOR,
-    live_thread::Trap,
+    live_thread::{Resumption, Trap},
     loaded_program::LoadedProgram,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
+use super::{backtrace::SymbolCache, live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
 
 /// The number of a thread or a memory, in the order of their creation.
 pub(super) type Handle = u32;
@@ -16,6 +16,7 @@ pub(super) struct Processes {
     pub(super) memories: BTreeMap<Handle, SharedMemory>,
     /// The leaders of the processes that use the address space of another, as after a vfork.
     pub(super) borrowers: BTreeSet<RealThread>,
+    pub(super) symbols: SymbolCache,
     /// The CPU time of the processes that have ended.
     past_cpu_time: Duration,
 }

@@ -1,6 +1,6 @@
 //! The interface to a program's thread. Each method is a request of the node's [`Session`], and [`LiveThread`] describes it.
 
-use std::{hash::Hash, path::Path};
+use std::{hash::Hash, ops::Range, path::Path};
 
 use harness::{Violation, guest::CONFIGURATION};
 use libc::{O_RDONLY, O_RDWR};
@@ -8,11 +8,13 @@ use nix::errno::Errno;
 use syscalls::Sysno;
 
 use super::{
-    atomics::Search,
+    backtrace::{backtrace, generated_returns},
+    breakpoints::Patch,
+    code_map::{CodeMap, code_mappings, read_code_map},
     cache::{Answer, Session},
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
-    live_thread::{LiveThread, Trap},
+    live_thread::{LiveThread, Resumption, Trap},
     loaded_program::LoadedProgram,
     processes::Handle,
     ptrace::{NO_CALL, SYSCALL},
@@ -22,7 +24,7 @@ use super::{
     vdso,
 };
 use crate::{
-    linux::abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr},
+    linux::{abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr}, code::Frame},
     supervision::CoreFile,
 };
 
@@ -147,20 +149,14 @@ impl Tracee {
 
 /// Running.
 impl Tracee {
-    pub(crate) fn run(&mut self, counter: u64) -> Trap {
-        let trap = self.advance(counter, |thread, counter| thread.run(*counter));
+    pub(crate) fn run(&mut self, resumption: Resumption) -> Trap {
+        let trap = self.advance(resumption, LiveThread::run);
 
         // No operation of several requests is in flight, and no thread has stopped for a signal.
         if trap == Trap::Call {
             self.session.allow_snapshot();
         }
         trap
-    }
-
-    pub(crate) fn step_to_atomic(&mut self, skipped: u64, limit: u32) -> Search {
-        self.advance((skipped, limit), |thread, &(skipped, limit)| {
-            thread.step_to_atomic(skipped, limit)
-        })
     }
 
     pub(crate) fn call(&self) -> Call {
@@ -192,6 +188,52 @@ impl Tracee {
 
     pub(crate) fn leave_handler(&mut self) -> Result<SignalSet, Errno> {
         self.advance((), |thread, ()| thread.leave_handler().map(|mask| mask.0)).map(SignalSet)
+    }
+}
+
+/// Code.
+impl Tracee {
+    /// Returns the code of its process, whose program has this path. The runtime's libraries are analyzed only on request.
+    pub(crate) fn code_map(&self, executable: &str, has_runtime: bool) -> CodeMap {
+        self.session.ask((self.handle, executable.to_owned(), has_runtime), |real, (handle, executable, has_runtime)| {
+            read_code_map(real, real.threads[handle].leader, executable, *has_runtime)
+        })
+    }
+
+    pub(crate) fn patch(&self, patches: Vec<Patch>) {
+        if !patches.is_empty() {
+            self.post(patches, |thread, patches| thread.patch(patches));
+        }
+    }
+
+    pub(crate) fn rewind_breakpoint(&mut self) {
+        self.call.instruction -= 1;
+        self.post((), |thread, ()| thread.rewind_breakpoint());
+    }
+
+    pub(crate) fn has_debug_registers(&self) -> bool {
+        self.ask((), |thread, ()| thread.has_debug_registers())
+    }
+
+    pub(crate) fn generated_returns(&self, generated: Vec<Range<u64>>) -> Vec<u64> {
+        self.ask(generated, |thread, generated| generated_returns(thread, generated))
+    }
+
+    /// Runs up to `steps` instructions, but none of a file.
+    pub(crate) fn step_in_generated_code(&mut self, steps: u64) {
+        self.call = self.session.ask((self.handle, steps), |real, &(handle, steps)| {
+            let mappings = code_mappings(real, real.threads[&handle].leader, "");
+            let generated = mappings.into_iter().filter(|mapping| mapping.file.is_none());
+            let ranges: Vec<_> = generated.map(|mapping| mapping.addresses).collect();
+
+            let thread = real.thread(handle);
+            thread.step_within(&ranges, steps);
+            thread.call()
+        });
+    }
+
+    pub(crate) fn backtrace(&self, executable: &str) -> Vec<Frame> {
+        self.session.inspect(|real| backtrace(real, &real.threads[&self.handle], executable))
     }
 }
 

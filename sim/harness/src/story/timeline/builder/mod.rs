@@ -79,6 +79,7 @@ struct Builder<'a, S: HasNarrator> {
     has_converged: bool,
     /// The nodes whose crashes are kills, once for each fault that says so.
     killable: Vec<u32>,
+    has_listed_stalls: bool,
     /// The index of the latest event that has reset a node's streams to a peer.
     resets: BTreeMap<(u32, u32), usize>,
 }
@@ -133,6 +134,7 @@ fn with_events<'a, S: HasNarrator>(
         is_scripted: false,
         has_converged: false,
         killable: Vec::new(),
+        has_listed_stalls: false,
         resets: BTreeMap::new(),
     };
 
@@ -285,6 +287,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             | Annotation::FaultBegan(_)
             | Annotation::Log { .. }
             | Annotation::Stall { .. }
+            | Annotation::DrawnStall { .. }
             | Annotation::CrashPoint { .. }
             | Annotation::OperationError { .. }
             | Annotation::FinalState { .. } => {}

@@ -61,7 +61,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             }
             Annotation::Stall { node, text } => {
                 let item = self.begin(Kind::Note, &[node], &text, &format!("n{node}: {text}"));
-                self.items[item].source = Source::Stall;
+                self.items[item].source = if self.has_listed_stalls { Source::ListedStall } else { Source::Stall };
             }
             Annotation::CrashPoint { node, is_kill, operation } => {
                 let name = crash_name(is_kill);
@@ -85,6 +85,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             PlannedKind::AtSite(_)
             | PlannedKind::FileCrashPoint { .. }
             | PlannedKind::HotSpot(_) => {}
+            PlannedKind::ListedStall(..) => self.has_listed_stalls = true,
             PlannedKind::ProcessCrash(node) => self.killable.push(node),
             PlannedKind::Kill(_)
             | PlannedKind::Basic(FaultKind::Crash(_) | FaultKind::CrashAll) => {

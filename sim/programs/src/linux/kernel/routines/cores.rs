@@ -62,6 +62,7 @@ impl Kernel {
         if signal.is_some() {
             threads.sort_by_key(|thread| thread.id != self.threads.thread_id());
         }
-        Tracee::write_core(prefix, &CoreProcess { ids, name, signal }, &threads)
+        let write = || Tracee::write_core(prefix, &CoreProcess { ids, name, signal }, &threads);
+        process.breakpoints.borrow().while_hidden(threads[0].real, write)
     }
 }

@@ -1,13 +1,12 @@
 //! The turn in which a thread runs its own code, and the passing of time.
 
+use libc::{SIGTRAP, c_int};
 use zerocopy::IntoBytes as _;
 
+use super::stalls::Passage;
 use crate::linux::{
-    kernel::{
-        state::Kernel,
-        threads::{scheduler::QUANTUM_NS, stalls::Stall},
-    },
-    platform::{Cause, MAX_COMPUTING_SECONDS, Search, Trap},
+    kernel::{state::Kernel, threads::scheduler::QUANTUM_NS},
+    platform::{Cause, MAX_COMPUTING_SECONDS, Resumption, Trap},
 };
 
 /// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
@@ -37,60 +36,74 @@ impl Kernel {
             }
         }
 
-        match self.threads.draw_stall() {
-            None => self.run_own_code(),
-            Some(Stall::AfterCall) => self.stall(Stall::AfterCall),
-            Some(Stall::AtAtomic { skipped }) => self.stall_at_atomic(skipped),
+        if !self.stall_after_call() {
+            self.run_own_code();
         }
     }
 
-    fn stall(&mut self, stall: Stall) {
-        let length = self.threads.stalls.draw_length();
-        let instruction = self.threads.thread().tracee.call().instruction;
-        self.recorder.hash([instruction, length].as_bytes());
-        self.trace_stall(stall, length);
-        self.threads.delay(&mut self.clock, length);
-    }
-
-    fn stall_at_atomic(&mut self, skipped: u64) {
-        let limit = self.threads.stalls.step_limit();
-        let (thread, process) = self.threads.thread_and_process();
-        process.memory.publish_time(&thread.tracee, &self.clock);
-        thread.traced_call = None;
-
-        let Search { steps, is_at_atomic } = thread.tracee.step_to_atomic(skipped, limit);
-        self.threads.stalls.spend_steps(steps);
-        if is_at_atomic { self.stall(Stall::AtAtomic { skipped }) } else { self.run_own_code() }
-    }
-
-    /// Lets the real thread run until its turn ends: at a call, a read of the counter, a preemption or a fatal fault.
+    /// Lets the real thread run until its turn ends: at a call, a read of the counter, a stall, a preemption or a fatal fault.
     pub(crate) fn run_own_code(&mut self) {
+        self.explain_turn();
+        self.prepare_breakpoints();
+
         let (thread, process) = self.threads.thread_and_process();
         process.memory.publish_time(&thread.tracee, &self.clock);
         thread.traced_call = None;
         self.page_cache.schedule_write_back(&mut self.clock);
 
         loop {
-            // The time-stamp counter ticks once in each simulated nanosecond.
-            match self.threads.thread().tracee.run(self.clock.now()) {
-                Trap::Call => return self.threads.begin_call(&mut self.clock, &mut self.recorder),
+            let resumption = self.resumption();
+            let has_turn_ended = match self.threads.thread().tracee.run(resumption) {
+                Trap::Call => {
+                    self.explain_call();
+                    return self.threads.begin_call(&mut self.clock, &mut self.recorder);
+                }
                 Trap::Counter => {
                     return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
                 }
                 Trap::Spin { instruction, is_computing } => {
                     return self.preempt(instruction, is_computing);
                 }
-                Trap::Fault { signal, instruction } => {
-                    self.recorder.hash([signal as u64, instruction].as_bytes());
-                    self.recorder.trace_signal(self.threads.thread_id(), signal);
-                    let delivery = self.threads.accept_fault(signal);
-                    self.deliver(&delivery, Cause::Fault);
-                    if self.threads.has_current_ended() {
-                        return;
-                    }
-                }
+                Trap::Breakpoint(address) => match self.pass_breakpoint(address) {
+                    Passage::GoesOn => false,
+                    Passage::Stalls => true,
+                    Passage::Faults => self.fault(SIGTRAP, address + 1),
+                },
+                Trap::DebugRegister(address) => self.pass_generated(address),
+                Trap::Fault { signal, instruction } => self.fault(signal, instruction),
+            };
+            if has_turn_ended {
+                return;
             }
         }
+    }
+
+    fn resumption(&mut self) -> Resumption {
+        let cores = self.threads.cores() as u32;
+        let (thread, process) = self.threads.thread_and_process();
+
+        // The handler of a signal may have come between.
+        let next = thread.tracee.call().instruction;
+        let passed = thread.position.at_breakpoint.take().filter(|address| *address == next);
+
+        Resumption {
+            // The time-stamp counter ticks once in each simulated nanosecond.
+            counter: self.clock.now(),
+            cores,
+            original: passed.and_then(|address| process.breakpoints.borrow().original(address)),
+            debug_registers: thread.position.debug_registers,
+        }
+    }
+
+    /// Delivers the signal of a fault. Returns whether that has ended the thread.
+    fn fault(&mut self, signal: c_int, instruction: u64) -> bool {
+        self.recorder.hash([signal as u64, instruction].as_bytes());
+        self.recorder.trace_signal(self.threads.thread_id(), signal);
+        self.explain_fault(signal);
+
+        let delivery = self.threads.accept_fault(signal);
+        self.deliver(&delivery, Cause::Fault);
+        self.threads.has_current_ended()
     }
 
     fn preempt(&mut self, instruction: u64, is_computing: bool) {

@@ -20,6 +20,7 @@ impl Kernel {
         let (thread, process) = self.threads.thread_and_process();
         let program = thread.tracee.execute(path, arguments, environment)?;
         thread.leave_call();
+        thread.position.enter_program();
         thread.exit_futex = UserPtr::NULL;
         thread.robust_list = UserPtr::NULL;
         thread.attributes.name_after(path);
@@ -44,6 +45,10 @@ impl Kernel {
     /// Ends a process with a wait status.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
         self.abandon_shared_mutexes(id);
+        for thread in self.threads.threads_of(id) {
+            self.explain_end_of_stall(thread);
+        }
+
         let is_of_command = self.threads.find_process(id).is_some_and(|it| it.command.is_some());
         let signals = self.threads.end_process(id, status);
         self.machine.semaphores.undo(Some(id));

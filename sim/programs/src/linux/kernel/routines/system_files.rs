@@ -6,7 +6,7 @@ use zerocopy::IntoBytes as _;
 
 use crate::{
     linux::{
-        abi::{CORES, Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
+        abi::{Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
         kernel::{
             file::device::Device,
             fs::namespace::{SDK_LIBRARY, within},
@@ -62,10 +62,10 @@ fn uuid(bytes: &[u8]) -> String {
 }
 
 /// Returns the files that are the same for every node.
-fn fixed_file(path: &str) -> Option<SystemFile> {
+fn fixed_file(path: &str, cores: u64) -> Option<SystemFile> {
     let memory_kib = MEMORY_BYTES >> 10;
     let free_kib = memory_kib / 2;
-    let for_each_core = |line: fn(u64) -> String| (0..CORES).map(line).collect::<String>();
+    let for_each_core = |line: fn(u64) -> String| (0..cores).map(line).collect::<String>();
 
     Some(SystemFile::Text(match path {
         "/dev" => return Some(directory(["fd", "null", "random", "shm", "urandom", "zero"])),
@@ -78,7 +78,7 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
         "/dev/stderr" => return Some(SystemFile::Link("fd/2".into())),
         "/sys" => return Some(directory(["devices"])),
         "/sys/devices/system/cpu" => {
-            return Some(directory((0..CORES).map(|core| format!("cpu{core}"))));
+            return Some(directory((0..cores).map(|core| format!("cpu{core}"))));
         }
 
         "/etc/passwd" => {
@@ -121,7 +121,7 @@ fn fixed_file(path: &str) -> Option<SystemFile> {
         "/sys/devices/system/cpu/online"
         | "/sys/devices/system/cpu/possible"
         | "/sys/devices/system/cpu/present" => {
-            format!("0-{}\n", CORES - 1)
+            format!("0-{}\n", cores - 1)
         }
         _ => return None,
     }))
@@ -155,18 +155,17 @@ impl Kernel {
             }
             "/proc/self" => Some(SystemFile::Link(self.threads.process_id().to_string())),
             "/proc/stat" => {
-                let cores = String::from_iter(
-                    (0..CORES).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")),
-                );
+                let count = self.threads.cores();
+                let cores: String = (0..count).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")).collect();
                 let boot =
                     self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME))
                         / SECOND_NS;
-                text(format!("cpu  0 0 0 {CORES} 0 0 0 0 0 0\n{cores}btime {boot}\n"))
+                text(format!("cpu  0 0 0 {count} 0 0 0 0 0 0\n{cores}btime {boot}\n"))
             }
             "/proc/uptime" => {
                 text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
             }
-            _ => fixed_file(path).or_else(|| {
+            _ => fixed_file(path, self.threads.cores()).or_else(|| {
                 if let Some(name) = within(path, USER_PROGRAMS) {
                     return self.namespace.host().find_program(name).map(SystemFile::Link);
                 }

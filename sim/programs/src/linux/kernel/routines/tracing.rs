@@ -1,4 +1,4 @@
-//! The descriptions of calls and stalls. They only read, so a traced run is the same as any other.
+//! The descriptions of calls. They only read, so a traced run is the same as any other.
 
 use zerocopy::IntoBytes as _;
 
@@ -7,7 +7,7 @@ use crate::linux::{
     abi::{Fd, Id, PathPtr},
     kernel::{
         state::Kernel,
-        threads::{process::Process, stalls::Stall, table::Threads, thread::Thread},
+        threads::{process::Process, table::Threads, thread::Thread},
     },
     trace::{Caller, Signature, TracedCall},
 };
@@ -66,26 +66,5 @@ impl Kernel {
         {
             self.recorder.trace_call(id, &call.line(result, &traced));
         }
-    }
-
-    /// Describes a stall of the current thread, of `length` nanoseconds.
-    pub(super) fn trace_stall(&mut self, stall: Stall, length: u64) {
-        if !self.recorder.traces() {
-            return;
-        }
-
-        let id = self.threads.thread_id();
-        let thread = self.threads.thread();
-        let name =
-            thread.attributes.chosen_name().map(|name| format!(" ({})", name.escape_debug()));
-        let place = match (stall, &thread.traced_call) {
-            (Stall::AtAtomic { .. }, _) => " before an atomic instruction".into(),
-            (Stall::AfterCall, Some(call)) => format!(" after {}(…)", call.name()),
-            (Stall::AfterCall, None) => String::new(),
-        };
-
-        let what = format!("stalls for {} ms{place}", length as f64 / 1e6);
-        let instruction = thread.tracee.call().instruction;
-        self.recorder.trace_stall(id, &name.unwrap_or_default(), &what, instruction);
     }
 }

@@ -20,7 +20,7 @@ impl Threads {
     pub(crate) fn add_first_process(&mut self, tracee: Tracee) {
         let id = self.first_id;
         let thread =
-            Thread::new(tracee, id, ThreadAttributes::default(), self.choices.of_thread(0));
+            Thread::new(tracee, id, ThreadAttributes::new(self.all_cores()), self.choices.of_thread(0));
         self.processes.insert(id, Process::first(id - 1));
         self.threads.insert(id, thread);
     }
@@ -32,7 +32,8 @@ impl Threads {
         let choices = self.choices.of_thread(id - self.first_id);
 
         self.processes.insert(id, Process { command: Some(id), ..Process::first(id - 1) });
-        self.threads.insert(id, Thread::new(tracee, id, ThreadAttributes::default(), choices));
+        let attributes = ThreadAttributes::new(self.all_cores());
+        self.threads.insert(id, Thread::new(tracee, id, attributes, choices));
         self.current = id;
         id
     }
@@ -56,9 +57,11 @@ impl Threads {
         let mut process = self.process_id();
         if !flags.contains(CloneFlags::THREAD) {
             self.busy_calls += CALLS_PER_PROCESS;
-            self.processes.insert(id, self.processes[&process].fork(process));
+            self.processes.insert(id, self.processes[&process].fork(process, flags));
             process = id;
         }
+
+        self.stalls.odds.count_thread();
 
         let attributes = self.thread().attributes.clone();
         let thread =

@@ -1,14 +1,14 @@
 //! A process: the resources and the attributes that its threads share.
 
-use std::collections::BTreeMap;
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
 use zerocopy::FromZeros as _;
 
-use super::{limits::Limits, timers::PosixTimer};
+use super::{limits::Limits, stalls::breakpoints::Breakpoints, timers::PosixTimer};
 use crate::linux::{
-    abi::{Id, SaFlags, SignalAction, SignalSet},
+    abi::{CloneFlags, Id, SaFlags, SignalAction, SignalSet},
     kernel::{
         clock::Timer, descriptors::Descriptors, fs::namespace::Anchor,
         memory::address_space::AddressSpace, pending::SignalQueue,
@@ -23,6 +23,8 @@ const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
 pub(crate) struct Process {
     pub(crate) descriptors: Descriptors,
     pub(crate) memory: AddressSpace,
+    /// Processes that have one memory, as after a vfork, share these.
+    pub(crate) breakpoints: Rc<RefCell<Breakpoints>>,
     pub(crate) limits: Limits,
     pub(crate) alarm: Timer,
     pub(crate) timers: BTreeMap<c_int, PosixTimer>,
@@ -52,6 +54,7 @@ impl Process {
         Self {
             descriptors: Descriptors::default(),
             memory: AddressSpace::default(),
+            breakpoints: Rc::default(),
             limits: Limits::default(),
             alarm: Timer::default(),
             timers: BTreeMap::new(),
@@ -71,10 +74,17 @@ impl Process {
     }
 
     /// Returns a child of this process, whose id is `parent`.
-    pub(super) fn fork(&self, parent: Id) -> Self {
+    pub(super) fn fork(&self, parent: Id, flags: CloneFlags) -> Self {
+        let breakpoints = if flags.contains(CloneFlags::VM) {
+            self.breakpoints.clone()
+        } else {
+            Rc::new((*self.breakpoints).clone())
+        };
+
         Self {
             descriptors: self.descriptors.clone(),
             memory: self.memory.fork(),
+            breakpoints,
             limits: self.limits.clone(),
             alarm: Timer::default(),
             timers: BTreeMap::new(),
@@ -96,6 +106,7 @@ impl Process {
     /// Notes a new program. Handlers have gone with the old one, but an ignored signal stays ignored.
     pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
         self.memory.replace_program(program);
+        self.breakpoints = Rc::default();
         self.timers.clear();
         self.actions.retain(|_, action| action.handler == SIG_IGN);
     }
@@ -105,6 +116,7 @@ impl Process {
         self.status = Some(status);
         self.descriptors = Descriptors::default();
         self.memory = AddressSpace::default();
+        self.breakpoints = Rc::default();
         self.alarm = Timer::default();
         self.timers.clear();
     }

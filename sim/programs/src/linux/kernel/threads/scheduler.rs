@@ -16,7 +16,7 @@
 use std::rc::Rc;
 
 use super::{
-    stalls::Stall,
+    stalls::passes::EndedCall,
     table::Threads,
     thread::{FutexKey, Progress, State, Wait, YIELDED},
 };
@@ -56,7 +56,7 @@ impl Threads {
     /// Makes the runnable thread with the highest priority the current one. Returns false if all threads wait.
     pub(crate) fn schedule(&mut self) -> bool {
         let runnable =
-            self.threads.iter().filter(|(_, thread)| !matches!(thread.state, State::Parked(_)));
+            self.threads.iter().filter(|(_, thread)| thread.is_runnable());
         let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
             self.busy_calls = 0;
             return false;
@@ -96,7 +96,7 @@ impl Threads {
             // deadline has passed.
             if deadline > clock.now() {
                 clock.wake_at(deadline);
-            } else if wait == Wait::Preempted {
+            } else if matches!(wait, Wait::Preempted | Wait::Stalled) {
                 thread.leave_call();
             } else {
                 thread.state = State::Calling;
@@ -118,6 +118,8 @@ impl Threads {
         let thread = self.thread();
         thread.state = State::Calling;
         thread.spins = 0;
+        thread.position.calls += 1;
+        thread.position.has_run = false;
         self.count_trap(clock, recorder);
     }
 
@@ -134,6 +136,7 @@ impl Threads {
         thread.idle_calls = if is_idle { thread.idle_calls + 1 } else { 0 };
 
         thread.leave_call();
+        thread.position.ended_call = Some(EndedCall::Number(thread.tracee.call().number));
         thread.tracee.set_result(result);
         self.release_held(id);
     }
@@ -192,19 +195,12 @@ impl Threads {
         let thread = self.thread();
         thread.spins += 1;
 
-        // Finding a spin is slow, so each further one in a row sleeps twice as long.
+        // Finding a spin is slow, so each further one in a row sleeps twice as long. It most likely waits for a stalled thread.
         let spins = thread.spins;
-        self.delay(clock, TIMER_SLACK_NS << spins);
+        let stalled = self.threads.values().filter(|other| other.state == State::Parked(Wait::Stalled));
+        let first_end = stalled.filter_map(|other| other.progress.deadline).min().unwrap_or(0);
+        self.delay(clock, (TIMER_SLACK_NS << spins) + first_end.saturating_sub(clock.now()));
         spins
-    }
-
-    /// Draws whether the current thread stalls before its own code goes on. That matters only if the node has another.
-    pub(crate) fn draw_stall(&mut self) -> Option<Stall> {
-        if !self.stalls.is_on || self.threads.len() == 1 {
-            return None;
-        }
-        let call = self.thread().tracee.call();
-        self.stalls.draw(&call)
     }
 
     /// Keeps the current thread from running its own code for some nanoseconds.
@@ -213,5 +209,11 @@ impl Threads {
         let thread = self.thread();
         thread.progress = Progress { deadline: Some(deadline), ..Progress::default() };
         thread.state = State::Parked(Wait::Preempted);
+    }
+
+    /// Like [`delay`](Self::delay), for a stall.
+    pub(crate) fn stall(&mut self, clock: &mut Clock, duration: u64) {
+        self.delay(clock, duration);
+        self.thread().state = State::Parked(Wait::Stalled);
     }
 }

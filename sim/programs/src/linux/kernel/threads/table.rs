@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use nix::errno::Errno;
 
-use super::{choices::Choices, process::Process, stalls::Stalls, thread::Thread};
-use crate::linux::{
+use super::{choices::Choices, process::Process, stalls::{odds::Odds, source::Stalls}, thread::Thread};
+use crate::{linux::{
     abi::{Id, Selection},
     kernel::{fs::namespace::FileKey, memory::address_space::Backing},
     platform::Tracee,
-};
+}, supervision::Launch};
 
 /// Dropping it ends them all.
 pub(crate) struct Threads {
@@ -27,14 +27,14 @@ pub(crate) struct Threads {
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
     pub(crate) stalls: Stalls,
-    /// The number of nodes that run this program.
-    replicas: u64,
+    /// The number of cores that the program sees.
+    cores: u64,
 }
 
 impl Threads {
     /// Creates a table whose first process will have this id.
-    pub(crate) fn new(seed: u64, first_id: Id, replicas: u64) -> Self {
-        let mut choices = Choices::new(seed);
+    pub(crate) fn new(launch: &Launch, first_id: Id) -> Self {
+        let mut choices = Choices::new(launch.scheduler_seed);
         let calls_per_priority = draw_calls_per_priority(&mut choices);
 
         Self {
@@ -46,20 +46,29 @@ impl Threads {
             choices,
             calls_per_priority,
             busy_calls: 0,
-            stalls: Stalls::new(seed, replicas),
-            replicas,
+            stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),
+            cores: launch.cores,
         }
     }
 
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.choices = Choices::new(seed);
         self.calls_per_priority = draw_calls_per_priority(&mut self.choices);
-        self.stalls = Stalls::new(seed, self.replicas);
+        self.stalls.odds = Odds::new(seed);
 
         for (id, thread) in &mut self.threads {
             thread.choices = self.choices.of_thread(id - self.first_id);
             thread.draw_priority();
         }
+    }
+
+    pub(crate) fn cores(&self) -> u64 {
+        self.cores
+    }
+
+    /// Returns the mask of all cores.
+    pub(crate) fn all_cores(&self) -> u64 {
+        (1 << self.cores) - 1
     }
 
     pub(crate) fn first_id(&self) -> Id {
@@ -89,9 +98,27 @@ impl Threads {
     }
 
     pub(crate) fn thread_and_process(&mut self) -> (&mut Thread, &mut Process) {
+        let (thread, process, _) = self.with_stalls();
+        (thread, process)
+    }
+
+    /// Returns the current thread, its process, and the node's stalls.
+    pub(crate) fn with_stalls(&mut self) -> (&mut Thread, &mut Process, &mut Stalls) {
         let thread = self.threads.get_mut(&self.current).expect("there is a current thread");
         let process = self.processes.get_mut(&thread.process).expect("a thread has a process");
-        (thread, process)
+        (thread, process, &mut self.stalls)
+    }
+
+    /// Returns whether the node has only one thread.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.threads.len() == 1
+    }
+
+    /// Returns whether another thread may reach the memory of the current one.
+    pub(crate) fn shares_memory(&self) -> bool {
+        let process = self.process_id();
+        let has_mappings = self.processes[&process].memory.backings().next().is_some();
+        self.threads.iter().any(|(id, other)| *id != self.current && (has_mappings || other.process == process))
     }
 
     /// Returns whether the current thread has ended in its turn.

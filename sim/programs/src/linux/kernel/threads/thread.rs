@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use libc::{SCHED_OTHER, c_int};
 
-use super::choices::Choices;
+use super::{choices::Choices, stalls::passes::Position};
 use crate::linux::{
-    abi::{CORES, Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
+    abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
         file::description::Description, memory::address_space::SharedAddress, pending::SignalQueue,
     },
@@ -49,8 +49,10 @@ pub(crate) enum Wait {
     Disk,
     /// For the child of its vfork to execute a program or to end.
     Vfork(Id),
-    /// It has spun or is stalled, and is not in a call.
+    /// It has spun or has yet to start, and is not in a call.
     Preempted,
+    /// It is stalled, and is not in a call.
+    Stalled,
 }
 
 /// The state that a call keeps between its attempts.
@@ -85,8 +87,9 @@ pub(crate) struct ThreadAttributes {
     pub(crate) cores: u64,
 }
 
-impl Default for ThreadAttributes {
-    fn default() -> Self {
+impl ThreadAttributes {
+    /// Returns those of a first thread, which may run on the cores of this mask.
+    pub(super) fn new(cores: u64) -> Self {
         Self {
             has_no_new_privileges: false,
             name: String::new(),
@@ -94,12 +97,10 @@ impl Default for ThreadAttributes {
             blocked: SignalSet::default(),
             niceness: 0,
             policy: SCHED_OTHER,
-            cores: (1 << CORES) - 1,
+            cores,
         }
     }
-}
 
-impl ThreadAttributes {
     /// Takes the name of an executed file.
     pub(crate) fn name_after(&mut self, path: &str) {
         self.set_name(path.rsplit('/').next().unwrap_or(path));
@@ -120,6 +121,7 @@ pub(crate) struct Thread {
     pub(crate) tracee: Tracee,
     pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
+    pub(crate) position: Position,
     /// In a traced run, its latest call, until its own code runs again.
     pub(crate) traced_call: Option<Box<TracedCall>>,
     /// The description on which its call waits. Closing the descriptor does not end that wait.
@@ -155,6 +157,7 @@ impl Thread {
             tracee,
             attributes,
             progress: Progress::default(),
+            position: Position::default(),
             traced_call: None,
             held: None,
             exit_futex: UserPtr::NULL,
@@ -187,6 +190,10 @@ impl Thread {
     /// Returns whether its call has begun to wait.
     pub(crate) fn is_waiting(&self) -> bool {
         self.progress.parked.is_some()
+    }
+
+    pub(crate) fn is_runnable(&self) -> bool {
+        !matches!(self.state, State::Parked(_))
     }
 
     pub(crate) fn is_calling(&self) -> bool {

@@ -52,7 +52,13 @@ pub(crate) fn mmap(
         is_shared.then(|| Backing::Anonymous(kernel.next_number()))
     };
 
+    if flags.contains(MapFlags::MAP_FIXED) {
+        release_code(kernel, hint, length);
+    }
     let (thread, process) = kernel.threads.thread_and_process();
+    if access.contains(ProtFlags::PROT_EXEC) {
+        process.breakpoints.borrow_mut().expect_code();
+    }
     if length >= MIN_SHADOW_BYTES && access.contains(ProtFlags::PROT_WRITE) && !is_shared {
         let shadow_bytes = process.memory.add_shadow_memory(length);
         thread.tracee.limit_data(MAX_DATA_BYTES.saturating_add(shadow_bytes))?;
@@ -64,6 +70,19 @@ pub(crate) fn mmap(
         return Ok(Reply::Pass);
     }
     map_real_descriptor(kernel, hint, length, access, flags, offset, backing.filter(|_| is_shared))
+}
+
+/// Removes the breakpoints of the modules whose mappings are about to change.
+fn release_code(kernel: &mut Kernel, start: UserPtr, length: u64) {
+    let (thread, process) = kernel.threads.thread_and_process();
+    process.breakpoints.borrow_mut().release(&thread.tracee, &pages(start.address(), length));
+}
+
+/// Handles only memory that becomes both writable and executable. The program may change or copy its code there.
+pub(crate) fn mprotect(kernel: &mut Kernel, start: UserPtr, length: u64, _access: ProtFlags) -> Outcome {
+    let (thread, process) = kernel.threads.thread_and_process();
+    process.breakpoints.borrow_mut().abandon(&thread.tracee, pages(start.address(), length));
+    Ok(Reply::Pass)
 }
 
 /// Returns whether a shared mapping may change its file. One without any access is meant for a later `mprotect`.
@@ -92,6 +111,7 @@ pub(super) fn map_real_descriptor(
 }
 
 pub(crate) fn munmap(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcome {
+    release_code(kernel, start, length);
     let (thread, process) = kernel.threads.thread_and_process();
     let addresses = pages(start.address(), length);
     if process.memory.shared_within(addresses.clone()).next().is_none() {
@@ -109,6 +129,7 @@ pub(crate) fn mremap(
     old_length: u64,
     new_length: u64,
 ) -> Outcome {
+    release_code(kernel, old, old_length);
     let (thread, process) = kernel.threads.thread_and_process();
     let Some(shared) = process.memory.shared_at(old.address()) else { return Ok(Reply::Pass) };
 

@@ -57,7 +57,7 @@ pub(crate) fn sched_setaffinity(
     _length: u32,
     first_byte: UserPtr,
 ) -> Outcome {
-    let cores = u64::from(kernel.load(first_byte)?) & ThreadAttributes::default().cores;
+    let cores = u64::from(kernel.load(first_byte)?) & kernel.threads.all_cores();
     if cores == 0 {
         return Err(Errno::EINVAL);
     }

@@ -1,5 +1,7 @@
 //! What a node and the supervisor of its processes exchange.
 
+pub(crate) mod stall;
+
 use std::{
     cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, path::PathBuf,
     rc::Rc, time::Duration,
@@ -11,10 +13,13 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::stall::{OrderNote, Stall};
 use crate::text::shell_word;
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
+/// The default number of cores of a machine.
+pub(crate) const CORES: u64 = 2;
 /// The directories that a power failure empties.
 pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 /// The maximum number of distinct gaps that one start reports.
@@ -71,6 +76,10 @@ pub(crate) struct Launch {
     pub(crate) seed: u64,
     pub(crate) scheduler_seed: u64,
     pub(crate) min_sleep: Duration,
+    /// The number of cores that it sees: a power of two, up to 8.
+    pub(crate) cores: u64,
+    /// Whether its code may get breakpoints.
+    pub(crate) has_breakpoints: bool,
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,
@@ -155,8 +164,9 @@ pub(crate) struct Step {
     pub(crate) log: Vec<u8>,
     /// A command has these instead of `calls` and `log`, because their order matters.
     pub(crate) events: Vec<Event>,
-    /// If it is traced, its stalls, such as `thread 7 (worker) stalls for 2 ms after write(…)`.
-    pub(crate) stalls: Vec<String>,
+    pub(crate) stalls: Vec<Stall>,
+    /// If it is traced, the descriptions of those.
+    pub(crate) order_notes: Vec<OrderNote>,
     /// What it has been refused, or has done that the simulation does not control.
     pub(crate) gaps: Vec<String>,
     /// The lines that it has written to [`SDK_FILE`].

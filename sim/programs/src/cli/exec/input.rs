@@ -1,0 +1,52 @@
+//! The standard input that several runs share.
+
+use std::{
+    cell::RefCell,
+    io::{self, Read},
+    rc::Rc,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use crate::supervision::Input;
+
+const MAX_INPUT_MEBIBYTES: usize = 64;
+
+#[derive(Default)]
+struct Recording {
+    bytes: Vec<u8>,
+    has_ended: bool,
+}
+
+/// The standard input, as far as any run has read it. A command that reads none never waits for it.
+#[derive(Clone, Default)]
+pub(super) struct RecordedInput {
+    recording: Arc<Mutex<Recording>>,
+    position: usize,
+}
+
+impl RecordedInput {
+    /// Returns a reader at its start.
+    pub(super) fn open(&self) -> Input {
+        Rc::new(RefCell::new(Self { recording: self.recording.clone(), position: 0 }))
+    }
+}
+
+impl Read for RecordedInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut recording = self.recording.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.position == recording.bytes.len() && !recording.has_ended && !buffer.is_empty() {
+            if recording.bytes.len() > MAX_INPUT_MEBIBYTES << 20 {
+                let limit = format!("with --seeds it may have at most {MAX_INPUT_MEBIBYTES} MiB");
+                return Err(io::Error::other(limit));
+            }
+
+            let count = io::stdin().read(buffer)?;
+            recording.has_ended = count == 0;
+            recording.bytes.extend(&buffer[..count]);
+        }
+
+        let count = (&recording.bytes[self.position..]).read(buffer)?;
+        self.position += count;
+        Ok(count)
+    }
+}

@@ -1,0 +1,81 @@
+//! The choices that decide the order of a command's threads, and the file that saves them.
+
+use std::path::Path;
+
+use harness::low_level::text::one_line;
+use serde::Deserialize;
+
+use super::job::MAX_STALLS;
+use crate::{
+    supervision::{
+        CORES,
+        stall::{Stall, Stalling},
+    },
+    text::{file, file_name},
+};
+
+/// One seed in this many keeps the timing of an idle machine. The default one is among them.
+const IDLE_INTERVAL: u64 = 8;
+/// Consecutive seeds take turns among these. A runtime such as Go's runs as many tasks at once.
+const CORE_COUNTS: [u64; 5] = [CORES, CORES, 4, CORES, 8];
+const MAX_FILE_MEBIBYTES: u64 = 4;
+
+#[derive(Clone)]
+pub(crate) struct Schedule {
+    pub(crate) seed: u64,
+    pub(crate) stalling: Stalling,
+}
+
+/// The content of a file of stalls.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Saved {
+    seed: u64,
+    stalls: Vec<String>,
+}
+
+impl Schedule {
+    pub(crate) fn of_seed(seed: u64) -> Self {
+        let stalling = if seed.is_multiple_of(IDLE_INTERVAL) { Stalling::Off } else { Stalling::Drawn };
+        Self { seed, stalling }
+    }
+
+    pub(super) fn listed(seed: u64, stalls: Vec<Stall>) -> Self {
+        Self { seed, stalling: Stalling::Listed(stalls) }
+    }
+
+    pub(super) fn cores(&self) -> u64 {
+        CORE_COUNTS[(self.seed % CORE_COUNTS.len() as u64) as usize]
+    }
+
+    pub(crate) fn stalls(&self) -> &[Stall] {
+        match &self.stalling {
+            Stalling::Listed(stalls) => stalls,
+            Stalling::Off | Stalling::Drawn => &[],
+        }
+    }
+
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let text = file::read(path, MAX_FILE_MEBIBYTES)?;
+        Self::parse(&text).map_err(|cause| format!("{}: {cause}", file_name(path)))
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let saved: Saved = toml::from_str(text).map_err(|error| {
+            let line = file::line_at(text, error.span().map_or(0, |span| span.start));
+            format!("line {line}: {}", one_line(error.message()))
+        })?;
+
+        if saved.stalls.len() > MAX_STALLS {
+            return Err(format!("it may list at most {MAX_STALLS} stalls"));
+        }
+        let stalls = saved.stalls.iter().map(|line| line.parse()).collect::<Result<_, String>>()?;
+        Ok(Self::listed(saved.seed, stalls))
+    }
+
+    /// Returns the text of its file.
+    pub(crate) fn text(&self) -> String {
+        let lines: String = self.stalls().iter().map(|stall| format!("    \"{stall}\",\n")).collect();
+        format!("seed = {}\nstalls = [\n{lines}]\n", self.seed)
+    }
+}

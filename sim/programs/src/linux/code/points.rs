@@ -1,0 +1,326 @@
+//! The *points* of a file: its atomic instructions, its calls, and its accesses to memory that threads may share.
+//!
+//! A breakpoint in data would corrupt the program, and hand-written assembly has tables among its instructions. So a function has points
+//! only if all of this holds, and then only in the instructions that its branches reach:
+//!
+//! 1. The unwinding table or Go's table lists it.
+//! 2. It decodes from its first byte exactly to its last.
+//! 3. Its branches lead to the starts of instructions, and it calls nothing within itself.
+//! 4. No instruction of the file uses an address within it as data.
+//!
+//! A call is a point so that each caller of a lock function counts by itself, however hot that function is.
+
+use std::ops::Range;
+
+use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
+use object::{
+    LittleEndian, Object as _, ObjectSection as _,
+    read::elf::ProgramHeader as _,
+};
+use zerocopy::{FromBytes, Immutable, IntoBytes, little_endian::U32};
+
+use super::{elf::{Elf, displacement, first_variable, text_segment}, functions::UnwindTable, go::GoTable, runtime::is_go_runtime};
+
+/// If more than one in this many of Go's functions do not decode, the start of its code is not where it seems.
+const GO_FUNCTIONS_PER_FAILURE: usize = 50;
+
+/// An instruction before which a thread may stall.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct Point {
+    offset: U32,
+    pub(crate) first_byte: u8,
+}
+
+impl Point {
+    /// Returns its address as the file has it, and as `addr2line` takes it.
+    pub(crate) fn offset(self) -> u64 {
+        self.offset.get().into()
+    }
+}
+
+/// A part of a file's points, from which a seed draws separately.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Group {
+    pub(crate) is_runtime: bool,
+    pub(crate) is_atomic: bool,
+}
+
+impl Group {
+    pub(crate) const ALL: [Self; 4] = [
+        Self { is_runtime: false, is_atomic: false },
+        Self { is_runtime: false, is_atomic: true },
+        Self { is_runtime: true, is_atomic: false },
+        Self { is_runtime: true, is_atomic: true },
+    ];
+
+    fn index(self) -> usize {
+        2 * usize::from(self.is_runtime) + usize::from(self.is_atomic)
+    }
+}
+
+/// The points of a file, and the place of its code.
+#[derive(Default)]
+pub(crate) struct Analysis {
+    /// The address of the executable segment, minus its position in the file.
+    pub(crate) displacement: u64,
+    /// Each is in ascending order.
+    groups: [Vec<Point>; 4],
+}
+
+impl Analysis {
+    /// Analyzes a file. One that is malformed has no points.
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        Elf::parse(bytes).ok().and_then(|elf| Self::of_elf(&elf)).unwrap_or_default()
+    }
+
+    fn of_elf(elf: &Elf<'_>) -> Option<Self> {
+        let mut sweep = Sweep::new(elf)?;
+        let mut accepted = Vec::new();
+
+        if let Some(go) = GoTable::read(elf) {
+            for (addresses, record) in &go.functions {
+                let is_runtime = go.name(*record).is_none_or(is_go_runtime);
+                accepted.extend(sweep.function(addresses, Language::Go { is_runtime }));
+            }
+            if (go.functions.len() - accepted.len()) * GO_FUNCTIONS_PER_FAILURE > go.functions.len() {
+                accepted.clear();
+            }
+        }
+        for (addresses, _) in &UnwindTable::read(elf).functions {
+            accepted.extend(sweep.function(addresses, Language::Native));
+        }
+
+        accepted.sort_by_key(|function| function.addresses.start);
+        sweep.loads.sort_unstable();
+        sweep.pointers.sort_unstable();
+
+        let mut analysis = Self { displacement: sweep.displacement, ..Self::default() };
+        let mut end_of_previous = 0;
+        for Function { addresses, points } in accepted {
+            // A pointer to its first byte is one to the function.
+            let has_data = has_any(&sweep.loads, addresses.clone()) || has_any(&sweep.pointers, addresses.start + 1..addresses.end);
+            if has_data || addresses.start < end_of_previous {
+                continue;
+            }
+
+            end_of_previous = addresses.end;
+            for (group, point) in points {
+                analysis.groups[group.index()].push(point);
+            }
+        }
+        Some(analysis)
+    }
+
+    pub(crate) fn points(&self, group: Group) -> &[Point] {
+        &self.groups[group.index()]
+    }
+
+    pub(crate) fn find(&self, offset: u64) -> Option<Point> {
+        self.groups.iter().find_map(|points| {
+            Some(points[points.binary_search_by_key(&offset, |point| point.offset()).ok()?])
+        })
+    }
+
+    /// Returns the displacement, the sizes of the groups, and their points.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let sizes = self.groups.each_ref().map(Vec::len);
+        [self.displacement.as_bytes(), sizes.as_bytes(), self.groups.concat().as_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (displacement, rest) = u64::read_from_prefix(bytes).ok()?;
+        let (sizes, mut rest) = <[usize; 4]>::read_from_prefix(rest).ok()?;
+
+        let mut analysis = Self { displacement, ..Self::default() };
+        for (points, size) in analysis.groups.iter_mut().zip(sizes) {
+            let (stored, remainder) = <[Point]>::ref_from_prefix_with_elems(rest, size).ok()?;
+            *points = stored.to_vec();
+            rest = remainder;
+        }
+        Some(analysis)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Language {
+    Go { is_runtime: bool },
+    Native,
+}
+
+/// A function that decodes.
+struct Function {
+    addresses: Range<u64>,
+    points: Vec<(Group, Point)>,
+}
+
+/// The decoding of a file's executable segment.
+struct Sweep<'a> {
+    code: &'a [u8],
+    start: u64,
+    displacement: u64,
+    /// The addresses of the variables that change while the program runs.
+    variables: Range<u64>,
+    /// The stubs through which it calls libraries, which are no place in its source.
+    stubs: Vec<u64>,
+    /// The addresses within the segment that instructions read, and those that they only compute.
+    loads: Vec<u64>,
+    pointers: Vec<u64>,
+}
+
+impl<'a> Sweep<'a> {
+    fn new(elf: &Elf<'a>) -> Option<Self> {
+        let text = text_segment(elf)?;
+        let stubs = elf.sections().filter(|section| section.name().is_ok_and(|name| name.starts_with(".plt")));
+        Some(Self {
+            code: text.data(LittleEndian, elf.data()).ok()?,
+            start: text.p_vaddr(LittleEndian),
+            displacement: displacement(text),
+            variables: first_variable(elf).unwrap_or(u64::MAX)..u64::MAX,
+            stubs: stubs.map(|section| section.address()).collect(),
+            loads: Vec::new(),
+            pointers: Vec::new(),
+        })
+    }
+
+    fn function(&mut self, addresses: &Range<u64>, language: Language) -> Option<Function> {
+        u32::try_from(addresses.end).ok().filter(|_| !self.stubs.contains(&addresses.start))?;
+        let position = |address: u64| Some(address.checked_sub(self.start)? as usize);
+        let code = self.code.get(position(addresses.start)?..position(addresses.end)?)?;
+
+        let decoder = Decoder::with_ip(64, code, addresses.start, DecoderOptions::NONE);
+        let instructions: Vec<_> = decoder.into_iter().collect();
+        for instruction in &instructions {
+            self.note_data(instruction);
+        }
+        let targets = branch_targets(&instructions, addresses)?;
+
+        // A table of jumps may lead anywhere. Without one, the bytes after an end of the flow are code only if a branch leads there.
+        let has_jump_table = instructions.iter().any(|instruction| {
+            instruction.mnemonic() == Mnemonic::Jmp && instruction.op0_kind() != OpKind::NearBranch64
+        });
+        let mut frame = FrameUse { language, has_pointer: language != Language::Native };
+        let mut points = Vec::new();
+        let mut is_reached = true;
+
+        for instruction in &instructions {
+            is_reached = is_reached || targets.binary_search(&instruction.ip()).is_ok();
+            frame.has_pointer |= sets_frame_pointer(instruction);
+
+            let is_atomic = is_atomic(instruction);
+            if is_reached && (is_atomic || is_call(instruction, addresses) || self.may_share(instruction, frame)) {
+                let is_runtime = language == Language::Go { is_runtime: true };
+                let first_byte = code[(instruction.ip() - addresses.start) as usize];
+                let point = Point { offset: U32::new(instruction.ip() as u32), first_byte };
+                points.push((Group { is_runtime, is_atomic }, point));
+            }
+
+            if matches!(instruction.mnemonic(), Mnemonic::Jmp | Mnemonic::Ret | Mnemonic::Ud2 | Mnemonic::Hlt) {
+                is_reached = has_jump_table;
+            }
+        }
+        Some(Function { addresses: addresses.clone(), points })
+    }
+
+    fn note_data(&mut self, instruction: &Instruction) {
+        let is_fixed = matches!(instruction.memory_base(), Register::RIP | Register::None);
+        let address = instruction.memory_displacement64();
+        if !is_fixed || !has_memory_operand(instruction) || address.wrapping_sub(self.start) >= self.code.len() as u64 {
+            return;
+        }
+
+        let uses = if instruction.mnemonic() == Mnemonic::Lea { &mut self.pointers } else { &mut self.loads };
+        uses.push(address);
+    }
+
+    /// Returns whether an instruction accesses memory that is neither constant nor its thread's own.
+    fn may_share(&self, instruction: &Instruction, frame: FrameUse) -> bool {
+        let is_access = has_memory_operand(instruction)
+            && !matches!(instruction.mnemonic(), Mnemonic::Lea | Mnemonic::Nop | Mnemonic::Jmp)
+            && !matches!(instruction.segment_prefix(), Register::FS | Register::GS);
+
+        is_access
+            && match instruction.memory_base() {
+                Register::RSP => false,
+                Register::RBP => !frame.has_pointer,
+                // Go keeps the current goroutine there.
+                Register::R14 => frame.language == Language::Native,
+                Register::RIP | Register::None => self.variables.contains(&instruction.memory_displacement64()),
+                _ => true,
+            }
+    }
+}
+
+/// The registers with which a function reaches its own memory.
+#[derive(Clone, Copy)]
+struct FrameUse {
+    language: Language,
+    has_pointer: bool,
+}
+
+/// Returns the addresses within a function to which it branches, in ascending order, unless it does not look like code.
+fn branch_targets(instructions: &[Instruction], addresses: &Range<u64>) -> Option<Vec<u64>> {
+    let mut targets = Vec::new();
+    for instruction in instructions {
+        if instruction.is_invalid() {
+            return None;
+        }
+
+        let target = instruction.near_branch_target();
+        if target <= addresses.start || target >= addresses.end {
+            continue;
+        }
+
+        // With only one thread, glibc jumps over the prefix of an atomic instruction.
+        let hit = &instructions[instructions.partition_point(|other| other.ip() <= target) - 1];
+        let is_aligned = hit.ip() == target || hit.has_lock_prefix() && hit.ip() + 1 == target;
+        if !is_aligned || instruction.mnemonic() == Mnemonic::Call {
+            return None;
+        }
+        targets.push(target);
+    }
+
+    targets.sort_unstable();
+    Some(targets)
+}
+
+fn has_any(sorted: &[u64], range: Range<u64>) -> bool {
+    let first = sorted.partition_point(|address| *address < range.start);
+    sorted.get(first).is_some_and(|address| *address < range.end)
+}
+
+fn has_memory_operand(instruction: &Instruction) -> bool {
+    instruction.op0_kind() == OpKind::Memory
+        || instruction.op1_kind() == OpKind::Memory
+        || instruction.op2_kind() == OpKind::Memory
+}
+
+/// An exchange with memory needs no prefix.
+fn is_atomic(instruction: &Instruction) -> bool {
+    instruction.has_lock_prefix() || instruction.mnemonic() == Mnemonic::Xchg && has_memory_operand(instruction)
+}
+
+/// A jump out of the function is a tail call.
+fn is_call(instruction: &Instruction, function: &Range<u64>) -> bool {
+    let leaves = instruction.op0_kind() == OpKind::NearBranch64 && !function.contains(&instruction.near_branch64());
+    instruction.mnemonic() == Mnemonic::Call || instruction.mnemonic() == Mnemonic::Jmp && leaves
+}
+
+fn sets_frame_pointer(instruction: &Instruction) -> bool {
+    instruction.mnemonic() == Mnemonic::Mov
+        && instruction.op0_register() == Register::RBP
+        && instruction.op1_register() == Register::RSP
+}
+
+/// Returns whether a single step runs the first instruction of some code to its end, without a trap that the program could notice.
+pub(crate) fn is_steppable(code: &[u8]) -> bool {
+    use Mnemonic::{Cpuid, Int, Int3, Popfq, Pushfq, Rdtsc, Rdtscp, Syscall};
+
+    let instruction = Decoder::new(64, code, DecoderOptions::NONE).decode();
+    let jumps_to_itself = instruction.op0_kind() == OpKind::NearBranch64 && instruction.near_branch64() == 0;
+    !(instruction.is_invalid()
+        || instruction.has_rep_prefix()
+        || instruction.has_repne_prefix()
+        || jumps_to_itself
+        || matches!(instruction.mnemonic(), Cpuid | Int | Int3 | Popfq | Pushfq | Rdtsc | Rdtscp | Syscall))
+}

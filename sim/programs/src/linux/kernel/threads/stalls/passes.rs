@@ -1,0 +1,97 @@
+//! The places that one thread has passed. The counts identify its stalls, so that a list can repeat them.
+
+use std::collections::BTreeMap;
+
+use super::odds::Share;
+use crate::linux::platform::DebugRegisters;
+
+/// The call that a thread has just ended.
+#[derive(Clone, Copy)]
+pub(crate) enum EndedCall {
+    /// It is new.
+    Start,
+    Number(u64),
+}
+
+/// The part that lasts as long as its thread.
+pub(crate) struct Position {
+    pub(crate) calls: u64,
+    /// Its latest call, until the chance of a stall after that has passed.
+    pub(crate) ended_call: Option<EndedCall>,
+    /// Whether its own code has run since that call.
+    pub(crate) has_run: bool,
+    /// The breakpoint whose pass has been counted, and whose instruction is next.
+    pub(crate) at_breakpoint: Option<u64>,
+    pub(crate) debug_registers: DebugRegisters,
+    pub(crate) passes: Passes,
+}
+
+impl Default for Position {
+    fn default() -> Self {
+        Self {
+            calls: 0,
+            ended_call: Some(EndedCall::Start),
+            has_run: false,
+            at_breakpoint: None,
+            debug_registers: DebugRegisters::default(),
+            passes: Passes::default(),
+        }
+    }
+}
+
+impl Position {
+    /// Drops all that refers to the code of the previous program.
+    pub(crate) fn enter_program(&mut self) {
+        self.at_breakpoint = None;
+        self.debug_registers = DebugRegisters::default();
+        self.passes.batches.clear();
+        self.passes.of_breakpoints.clear();
+    }
+}
+
+/// The counts of one period of drawn stalls.
+#[derive(Default)]
+pub(crate) struct Passes {
+    pub(crate) period: u64,
+    /// The number of its calls at the start of the period, and the counts since then by their names.
+    pub(crate) first_call: u64,
+    pub(crate) of_calls: BTreeMap<String, u64>,
+
+    /// For each batch of breakpoints that it has met, the number of its calls from which it has missed no pass of them.
+    batches: Vec<(u64, u64)>,
+    /// By the address of a breakpoint: its batch, and the count.
+    of_breakpoints: BTreeMap<u64, (u64, u64)>,
+
+    /// The number of its calls when its debug registers were set, and the count for each.
+    pub(crate) generated_since: u64,
+    pub(crate) of_generated: [u64; 4],
+    pub(crate) share: Share,
+}
+
+impl Passes {
+    pub(crate) fn new(period: u64, calls: u64) -> Self {
+        Self { period, first_call: calls, ..Self::default() }
+    }
+
+    /// Notes that the thread leaves a call, with all breakpoints up to this batch in place. Returns whether the batch is new to it.
+    pub(crate) fn meet(&mut self, batch: u64, calls: u64) -> bool {
+        let is_new = self.batches.last().is_none_or(|(last, _)| *last < batch);
+        if is_new {
+            self.batches.push((batch, calls));
+        }
+        is_new
+    }
+
+    /// Counts the pass of a breakpoint. Returns the call from which the count is complete, and that count, unless there is no such call yet.
+    pub(crate) fn count(&mut self, address: u64, batch: u64) -> Option<(u64, u64)> {
+        let (_, after_calls) = self.batches.get(self.batches.partition_point(|(met, _)| *met < batch))?;
+        let (counted_batch, passes) = self.of_breakpoints.entry(address).or_insert((batch, 0));
+        if *counted_batch != batch {
+            *counted_batch = batch;
+            *passes = 0;
+        }
+
+        *passes += 1;
+        Some((*after_calls, *passes))
+    }
+}

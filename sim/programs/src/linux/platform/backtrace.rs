@@ -1,0 +1,68 @@
+//! The stack of a stopped thread.
+
+use std::{cell::RefCell, collections::BTreeMap, ops::Range};
+
+use zerocopy::IntoBytes as _;
+
+use super::{code_map::code_mappings, live_thread::LiveThread, processes::Processes};
+use crate::linux::{
+    abi::PAGE_BYTES,
+    code::{Frame, FrameRegisters, Symbols},
+};
+
+const MAX_FRAMES: usize = 64;
+/// The number of pages at the top of a stack in which returns to generated code are sought.
+const SCANNED_PAGES: u64 = 3;
+const MAX_RETURNS: usize = 16;
+
+/// The symbols that a node has needed, by the names of their modules and the starts of their mappings.
+pub(super) type SymbolCache = RefCell<BTreeMap<(String, u64), Symbols>>;
+
+/// Returns the frames of a thread, from the innermost. Its program has the path `executable` in the simulation.
+pub(super) fn backtrace(real: &Processes, thread: &LiveThread, executable: &str) -> Vec<Frame> {
+    let mappings = code_mappings(real, thread.leader, executable);
+    let read = |address| thread.thread.read_value(address).ok();
+    let mut cache = real.symbols.borrow_mut();
+
+    let libc::user_regs_struct { rip, rsp, rbp, .. } = thread.registers;
+    let mut next = Some(FrameRegisters { instruction: rip, stack: rsp, frame: rbp });
+    let mut frames = Vec::new();
+
+    while let Some(registers) = next.filter(|_| frames.len() < MAX_FRAMES) {
+        // A return address may belong to the line after the call.
+        let address = registers.instruction.wrapping_sub((!frames.is_empty()).into());
+        let Some(mapping) = mappings.iter().find(|mapping| mapping.addresses.contains(&address)) else { break };
+
+        next = if let Some(file) = &mapping.file {
+            let load = || Symbols::of(&file.read().unwrap_or_default());
+            let symbols = cache.entry((file.name.clone(), mapping.addresses.start)).or_insert_with(load);
+            let offset = address.wrapping_sub(mapping.bias(symbols.displacement));
+            frames.extend(symbols.frames(&file.name, offset));
+            symbols.caller(offset, registers, &read)
+        } else {
+            frames.push(Frame::without_symbols("generated code", address - mapping.addresses.start));
+            registers.caller_by_pointer(&read)
+        };
+        next = next.filter(|caller| caller.stack > registers.stack);
+    }
+    frames
+}
+
+/// Returns the words near the top of a thread's stack that point into generated code. Most are return addresses.
+pub(super) fn generated_returns(thread: &LiveThread, generated: &[Range<u64>]) -> Vec<u64> {
+    let mut returns = Vec::new();
+    let mut address = thread.registers.rsp & !7;
+
+    // The stack may end at any page.
+    for _ in 0..SCANNED_PAGES {
+        let mut words = vec![0_u64; (PAGE_BYTES - address % PAGE_BYTES) as usize / size_of::<u64>()];
+        if thread.thread.read_into(address, words.as_mut_bytes()).is_err() {
+            break;
+        }
+        address += size_of_val(&*words) as u64;
+        returns.extend(words.into_iter().filter(|word| generated.iter().any(|range| range.contains(word))));
+    }
+
+    returns.truncate(MAX_RETURNS);
+    returns
+}
