@@ -44,8 +44,8 @@
 //!
 //! # Limits
 //!
-//! It runs on Linux for x86-64 with glibc, and [`unsupported`] lets a test skip elsewhere. Threads switch at system
-//! calls and at some atomic instructions, so a race that needs a switch elsewhere is not explored. It is
+//! It runs on Linux for x86-64 with glibc, and [`unsupported`] lets a test skip elsewhere. One thread runs at a time, so
+//! a race that needs weak memory is not explored. It is
 //! not a sandbox for hostile programs.
 
 #[doc(hidden)]

@@ -68,7 +68,11 @@ const LAYERS: [(&str, &str, &str); 12] = [
         "",
         "host text < operations supervision < history linux < launch < exec protocol < instance < program < config < cli",
     ),
-    ("sim/programs/src", "linux", "abi < platform trace < kernel < boot syscalls < supervisor"),
+    (
+        "sim/programs/src",
+        "linux",
+        "abi code < platform trace < kernel < boot syscalls < supervisor",
+    ),
     (
         "sim/programs/src",
         "linux/kernel",

@@ -45,7 +45,7 @@ impl RunSettings {
         may_diverge: true,
         is_costly: true,
         blind_spot: Some(
-            "races between the threads of a program that need a switch away from system calls and atomic instructions",
+            "races between the threads of a program that need weak memory, or a switch where no stall was drawn",
         ),
     };
 }

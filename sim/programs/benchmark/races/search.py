@@ -15,7 +15,6 @@ from .process import Completion, Killed
 from .program import Command, Program
 from .report import parse_report
 
-# Only odd seeds stall threads, so a batch has at least one of each kind.
 MIN_BATCH = 2
 MAX_BATCH_GROWTH = 4
 NATIVE_IDLE_SECONDS = 2

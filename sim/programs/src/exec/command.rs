@@ -150,13 +150,16 @@ impl Command {
     pub fn explain(&self, seed: u64) -> Result<String, Error> {
         let job = self.prepare().map_err(Error)?;
         let input = || self.new_input();
-        let failed = job.run(&Schedule::of_seed(seed), &Observation::default(), input(), &mut |_| Ok(())).map_err(Error)?;
+        let failed = job
+            .run(&Schedule::of_seed(seed), &Observation::default(), input(), &mut |_| Ok(()))
+            .map_err(Error)?;
         if failed.output.ending.is_success() {
             return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
         }
 
         let race = Shrinker::new(&job, &failed, DEFAULT_SHRINK_TIME, &input, &mut |_| {}).shrink();
-        let race = race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
+        let race =
+            race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
         Ok([vec![race.summary()], race.lines].concat().join("\n"))
     }
 
@@ -180,7 +183,9 @@ impl Command {
             Ok(())
         };
 
-        let run = job.run(schedule, &Observation::default(), self.new_input(), &mut keep).map_err(Error)?;
+        let run = job
+            .run(schedule, &Observation::default(), self.new_input(), &mut keep)
+            .map_err(Error)?;
         Ok(Output { stdout, stderr, ..run.output })
     }
 

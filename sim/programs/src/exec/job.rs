@@ -2,9 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, atomic::{AtomicBool, Ordering}},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -74,16 +77,29 @@ pub(crate) struct Run {
 
 impl Job {
     /// Runs it on a new machine. What it writes goes only to the sink.
-    pub(crate) fn run(&self, schedule: &Schedule, observation: &Observation, input: Input, sink: Sink<'_>) -> Result<Run, String> {
+    pub(crate) fn run(
+        &self,
+        schedule: &Schedule,
+        observation: &Observation,
+        input: Input,
+        sink: Sink<'_>,
+    ) -> Result<Run, String> {
         // The supervisor unwinds with a violation if it loses control of a process.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run_to_end(schedule, observation, input, sink)));
+        let outcome =
+            catch_unwind(AssertUnwindSafe(|| self.run_to_end(schedule, observation, input, sink)));
         outcome.unwrap_or_else(|panic| match panic.downcast::<Violation>() {
             Ok(violation) => Err(violation.what),
             Err(panic) => resume_unwind(panic),
         })
     }
 
-    fn start(&self, machine: &Machine<'_>, schedule: &Schedule, observation: &Observation, input: Input) -> Result<Supervisor, String> {
+    fn start(
+        &self,
+        machine: &Machine<'_>,
+        schedule: &Schedule,
+        observation: &Observation,
+        input: Input,
+    ) -> Result<Supervisor, String> {
         self.copy.tree.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
@@ -93,8 +109,9 @@ impl Job {
         launch.core_prefix = observation.core_prefix(schedule.seed);
         launch.host_paths.extend(self.copy.shown.iter().filter_map(|it| temporary_entry(it)));
 
-        let mut supervisor = Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
-            .map_err(|violation| violation.what)?;
+        let mut supervisor =
+            Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
+                .map_err(|violation| violation.what)?;
         supervisor.stall_threads(&schedule.stalling, observation.traces);
         Ok(supervisor)
     }
@@ -117,7 +134,13 @@ impl Job {
         }
     }
 
-    fn run_to_end(&self, schedule: &Schedule, observation: &Observation, input: Input, sink: Sink<'_>) -> Result<Run, String> {
+    fn run_to_end(
+        &self,
+        schedule: &Schedule,
+        observation: &Observation,
+        input: Input,
+        sink: Sink<'_>,
+    ) -> Result<Run, String> {
         let seed = schedule.seed;
         let mut host = LoneMachine::new(HOST_NAME, seed);
         let mut supervisor = self.start(&host.machine(), schedule, observation, input)?;
@@ -154,7 +177,11 @@ impl Job {
             }
         }
         let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
-        let threads = if is_stuck && observation.describes_threads { supervisor.describe_threads() } else { Vec::new() };
+        let threads = if is_stuck && observation.describes_threads {
+            supervisor.describe_threads()
+        } else {
+            Vec::new()
+        };
 
         for path in &self.copy.omitted {
             not_checked
@@ -162,7 +189,8 @@ impl Job {
         }
         not_checked.truncate(MAX_GAPS);
 
-        let output = Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash };
+        let output =
+            Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash };
         Ok(Run { output, stalls, notes, threads })
     }
 }

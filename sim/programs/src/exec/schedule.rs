@@ -36,7 +36,8 @@ struct Saved {
 
 impl Schedule {
     pub(crate) fn of_seed(seed: u64) -> Self {
-        let stalling = if seed.is_multiple_of(IDLE_INTERVAL) { Stalling::Off } else { Stalling::Drawn };
+        let stalling =
+            if seed.is_multiple_of(IDLE_INTERVAL) { Stalling::Off } else { Stalling::Drawn };
         Self { seed, stalling }
     }
 
@@ -75,7 +76,8 @@ impl Schedule {
 
     /// Returns the text of its file.
     pub(crate) fn text(&self) -> String {
-        let lines: String = self.stalls().iter().map(|stall| format!("    \"{stall}\",\n")).collect();
+        let lines: String =
+            self.stalls().iter().map(|stall| format!("    \"{stall}\",\n")).collect();
         format!("seed = {}\nstalls = [\n{lines}]\n", self.seed)
     }
 }

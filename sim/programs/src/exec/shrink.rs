@@ -48,7 +48,13 @@ pub(crate) struct Shrinker<'a> {
 }
 
 impl<'a> Shrinker<'a> {
-    pub(crate) fn new(job: &'a Job, failed: &Run, time: Duration, input: &'a dyn Fn() -> Input, progress: &'a mut dyn FnMut(usize)) -> Self {
+    pub(crate) fn new(
+        job: &'a Job,
+        failed: &Run,
+        time: Duration,
+        input: &'a dyn Fn() -> Input,
+        progress: &'a mut dyn FnMut(usize),
+    ) -> Self {
         Self {
             job,
             input,
@@ -71,7 +77,8 @@ impl<'a> Shrinker<'a> {
             }
         }
 
-        let observation = Observation { traces: true, describes_threads: true, ..Observation::default() };
+        let observation =
+            Observation { traces: true, describes_threads: true, ..Observation::default() };
         let explained = self.run(&self.best, &observation)?;
         Some(Race { is_done: self.has_time(), lines: describe(explained), schedule: self.best })
     }
@@ -146,7 +153,8 @@ impl<'a> Shrinker<'a> {
         // Each kind of variant is tried on all subsets before the next, which helps less often.
         let seed = self.best.seed;
         let seeds = (0..=OTHER_SEEDS).map(|offset| seed.wrapping_add(offset));
-        let kinds: [fn(Vec<Stall>) -> Vec<Stall>; 3] = [falling, rising, |stalls| falling(unbound(stalls))];
+        let kinds: [fn(Vec<Stall>) -> Vec<Stall>; 3] =
+            [falling, rising, |stalls| falling(unbound(stalls))];
         for seed in seeds {
             for kind in kinds {
                 if subsets.iter().any(|subset| self.try_schedule(seed, kind(subset.clone()))) {
@@ -179,7 +187,8 @@ fn rising(mut stalls: Vec<Stall>) -> Vec<Stall> {
 
 /// Lets each stall at an instruction strike the first thread to reach it. A runtime's threads trade their tasks.
 fn unbound(mut stalls: Vec<Stall>) -> Vec<Stall> {
-    for stall in stalls.iter_mut().filter(|stall| matches!(stall.place, Place::Instruction { .. })) {
+    for stall in stalls.iter_mut().filter(|stall| matches!(stall.place, Place::Instruction { .. }))
+    {
         stall.thread = None;
         stall.after_calls = 0;
     }
@@ -192,9 +201,12 @@ pub(crate) fn describe(run: Run) -> Vec<String> {
     let mut switches = Vec::new();
     for note in run.notes {
         match note.kind {
-            NoteKind::Stall(thread) => stalls.push((thread, vec![format!("  {}. {}", stalls.len() + 1, note.text)])),
+            NoteKind::Stall(thread) => {
+                stalls.push((thread, vec![format!("  {}. {}", stalls.len() + 1, note.text)]))
+            }
             NoteKind::Meanwhile(thread) => {
-                if let Some((_, lines)) = stalls.iter_mut().rfind(|(stalled, _)| *stalled == thread) {
+                if let Some((_, lines)) = stalls.iter_mut().rfind(|(stalled, _)| *stalled == thread)
+                {
                     lines.push(format!("     {}", note.text));
                 }
             }
@@ -220,7 +232,10 @@ impl Race {
             0 if self.lines.is_empty() => "the failure needs no stall".into(),
             0 => "the failure needs no stall, only the seed's order of threads:".into(),
             _ if self.is_done => format!("the failure needs {}:", count(stalls, "stall")),
-            _ => format!("the failure needs {}, or fewer with more time to shrink:", count(stalls, "stall")),
+            _ => format!(
+                "the failure needs {}, or fewer with more time to shrink:",
+                count(stalls, "stall")
+            ),
         }
     }
 }

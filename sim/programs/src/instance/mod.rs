@@ -352,7 +352,8 @@ fn stalling_of(machine: &Machine<'_>) -> Result<Stalling, Violation> {
         return Ok(if machine.stalls_threads() { Stalling::Drawn } else { Stalling::Off });
     }
 
-    let stalls: Result<_, String> = machine.listed_stalls().iter().map(|line| line.parse()).collect();
+    let stalls: Result<_, String> =
+        machine.listed_stalls().iter().map(|line| line.parse()).collect();
     stalls.map(Stalling::Listed).map_err(|error| Violation::new(CONFIGURATION, error))
 }
 

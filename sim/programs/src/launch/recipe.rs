@@ -19,8 +19,8 @@ use crate::{
         executable::{CommandLine, search_path},
     },
     supervision::{
-        CORES, Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES, USER,
-        USER_PROGRAMS,
+        CORES, Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES,
+        USER, USER_PROGRAMS,
     },
 };
 

@@ -72,7 +72,9 @@ impl fmt::Display for Stall {
         }
         match &self.place {
             Place::Call(name) => write!(f, "call={name}")?,
-            Place::Instruction { module, offset } => write!(f, "module={module} offset={offset:#x}")?,
+            Place::Instruction { module, offset } => {
+                write!(f, "module={module} offset={offset:#x}")?
+            }
             Place::Generated { address, steps } => write!(f, "address={address:#x} steps={steps}")?,
         }
         if self.after_calls > 0 {
@@ -135,7 +137,8 @@ impl FromStr for Stall {
 
         let mut fields = BTreeMap::new();
         for word in line.split_whitespace() {
-            let (name, value) = word.split_once('=').ok_or_else(|| invalid("each word must be NAME=VALUE"))?;
+            let (name, value) =
+                word.split_once('=').ok_or_else(|| invalid("each word must be NAME=VALUE"))?;
             if fields.insert(name.to_ascii_lowercase(), value).is_some() {
                 return Err(invalid("it has a field twice"));
             }

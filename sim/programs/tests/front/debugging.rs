@@ -176,10 +176,15 @@ fn trace_shows_messages_in_both_directions() {
 #[test]
 fn trace_repeats_with_its_stalls_and_signals() {
     let Some(directory) = compile(FAULT, &[]) else { return };
-    let trace = || directory.run("exec --seed 1 --calls -v -- ./program").exits_with(139).stderr;
+    let trace = || {
+        directory
+            .run("exec --seed 1 --no-breakpoints --calls -v -- ./program")
+            .exits_with(139)
+            .stderr
+    };
 
     let first = trace();
-    assert_contains(&first, &["thread 1001: --- SIGSEGV ---", " ms after getppid(…)", ", hash "]);
+    assert_contains(&first, &["thread 1001: --- SIGSEGV ---", "s after getppid(…)", ", hash "]);
     assert_eq!(trace(), first);
 }
 

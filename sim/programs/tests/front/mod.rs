@@ -20,6 +20,7 @@ mod history_formats;
 mod own_operations;
 mod prefix_cache;
 mod protocols;
+mod races;
 mod readers;
 mod regressions;
 mod search;

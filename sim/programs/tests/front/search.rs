@@ -142,31 +142,6 @@ fn known_failure_never_reads_as_a_pass() {
     directory.run("doctor test.toml").exits_with(1);
 }
 
-/// Two threads increment a counter, and take its lock twice with no system call in between.
-const RACE: &str = r"#include <pthread.h>
-#include <unistd.h>
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static int counter;
-static void *work(void *unused) {
-    for (int round = 0; round < 100; round++) {
-        usleep(100);
-        pthread_mutex_lock(&lock);
-        int value = counter;
-        pthread_mutex_unlock(&lock);
-        pthread_mutex_lock(&lock);
-        counter = value + 1;
-        pthread_mutex_unlock(&lock);
-    }
-    return unused;
-}
-int main(void) {
-    pthread_t other;
-    pthread_create(&other, 0, work, 0);
-    work(0);
-    pthread_join(other, 0);
-    return counter != 200;
-}";
-
 /// Returns a directory in which a C program is compiled as `program`.
 fn compiled(source: &str) -> Option<Directory> {
     if !super::command::can_run(&["cc"]) {
@@ -179,17 +154,6 @@ fn compiled(source: &str) -> Option<Directory> {
     compiler.args(["-pthread", "program.c", "-o", "program"]).current_dir(directory.path(""));
     assert!(compiler.status().unwrap().success());
     Some(directory)
-}
-
-#[test]
-fn stall_at_an_atomic_instruction_exposes_a_race_and_repeats() {
-    let Some(directory) = compiled(RACE) else { return };
-
-    // Only the odd seeds stall.
-    let race = programs::exec::Command::new(directory.path("program"));
-    assert_eq!(race.find_failure((0..20).step_by(2)).unwrap(), None);
-    let failure = race.find_failure((1..200).step_by(2)).unwrap().expect("a lost increment");
-    assert_eq!(race.run(failure.seed).unwrap(), failure);
 }
 
 /// One thread polls the clock, for at most two seconds, until another has returned from a yield.

@@ -58,7 +58,8 @@ where
         }
 
         let verdict = caught(|| (self.run)(&listed, true));
-        listed.extension.faults = listed.extension.faults.iter().flat_map(|fault| entries(fault, &verdict)).collect();
+        listed.extension.faults =
+            listed.extension.faults.iter().flat_map(|fault| entries(fault, &verdict)).collect();
         if self.try_candidates(vec![listed]).is_some() {
             self.cut_faults(usize::MAX);
         }

@@ -14,7 +14,7 @@ static void *record(void *unused) {
     for (int i = 0; i < RECORDS_PER_WRITER; i++) {
         pthread_mutex_lock(&lock); // race
         pending++; // race
-        if (pending == FLUSH_AT && flushed == 0) {
+        if (pending == FLUSH_AT && flushed == 0) { // race
             flushed = pending; // race
             if (!fixed) { // race
                 pthread_mutex_unlock(&lock); // race

@@ -48,7 +48,8 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     }
 
     let is_search = arguments.seeds.is_some() || arguments.time.is_some();
-    let ending = if is_search { search(arguments, &Arc::new(job))? } else { run_once(arguments, &job)? };
+    let ending =
+        if is_search { search(arguments, &Arc::new(job))? } else { run_once(arguments, &job)? };
     Ok(ending.exit_code().into())
 }
 
@@ -78,7 +79,11 @@ fn run_once(arguments: &Exec, job: &Job) -> Result<Ending, String> {
     if arguments.stalls.is_none() {
         run.notes.clear();
     } else if run.stalls.len() < listed {
-        remark(&format!("{} of {} struck; if the program has changed, search again", run.stalls.len(), count(listed, "stall")));
+        remark(&format!(
+            "{} of {} struck; if the program has changed, search again",
+            run.stalls.len(),
+            count(listed, "stall")
+        ));
     } else {
         remark(&format!("{} struck", count(listed, "stall")));
     }
@@ -89,7 +94,9 @@ fn run_once(arguments: &Exec, job: &Job) -> Result<Ending, String> {
 /// Runs seeds until one fails, and returns the ending of the last.
 fn search(arguments: &Exec, job: &Arc<Job>) -> Result<Ending, String> {
     let last = match arguments.seeds {
-        Some(seeds) => arguments.seed.checked_add(seeds - 1).ok_or("the last seed must be below 2^64")?,
+        Some(seeds) => {
+            arguments.seed.checked_add(seeds - 1).ok_or("the last seed must be below 2^64")?
+        }
         None => u64::MAX,
     };
     let seeds = arguments.seed..=last;
@@ -100,7 +107,11 @@ fn search(arguments: &Exec, job: &Arc<Job>) -> Result<Ending, String> {
     let jobs = jobs.min(arguments.seeds.unwrap_or(u64::MAX)) as usize;
 
     let input = RecordedInput::default();
-    let observation = Observation { traces: arguments.calls, core_directory: arguments.cores.clone(), ..Observation::default() };
+    let observation = Observation {
+        traces: arguments.calls,
+        core_directory: arguments.cores.clone(),
+        ..Observation::default()
+    };
     let mut workers = Workers::start(job, seeds.clone(), jobs, &observation, &input)?;
 
     let started = Instant::now();
@@ -124,11 +135,15 @@ fn search(arguments: &Exec, job: &Arc<Job>) -> Result<Ending, String> {
         }
 
         passed += 1;
-        places.extend(run.stalls.into_iter().map(|stall| stall.place).take(MAX_PLACES - places.len()));
+        places.extend(
+            run.stalls.into_iter().map(|stall| stall.place).take(MAX_PLACES - places.len()),
+        );
         if arguments.time.is_some_and(|limit| started.elapsed() >= limit) {
             break;
         }
-        printer.progress(|| format!("{} so far, in {} s", count(passed, "seed"), started.elapsed().as_secs()));
+        printer.progress(|| {
+            format!("{} so far, in {} s", count(passed, "seed"), started.elapsed().as_secs())
+        });
     }
 
     remark(&format!("threads have stalled at {}", count(places.len(), "place")));
@@ -144,7 +159,8 @@ fn report_failure(arguments: &Exec, job: &Job, failed: &Run, input: &RecordedInp
     let time = arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
     if !time.is_zero() && !matches!(failed.output.ending, Ending::Exceeded(_)) {
         let mut printer = Printer::new(false, false);
-        let mut progress = |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
+        let mut progress =
+            |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
 
         match Shrinker::new(job, failed, time, &|| input.open(), &mut progress).shrink() {
             Some(race) => {
@@ -152,7 +168,9 @@ fn report_failure(arguments: &Exec, job: &Job, failed: &Run, input: &RecordedInp
                 details(&race.lines);
                 report_saved(arguments, seed, &race.schedule);
             }
-            None => remark("a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints"),
+            None => remark(
+                "a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints",
+            ),
         }
     }
     remark(&format!("repeat it with: {}", repeating_command(arguments, &format!("--seed {seed}"))));
@@ -165,7 +183,9 @@ fn report_saved(arguments: &Exec, seed: u64, schedule: &Schedule) {
     }
 
     let path: PathBuf = [SAVE_DIRECTORY, &format!("seed-{seed}.toml")].iter().collect();
-    match create_tagged_directory(SAVE_DIRECTORY.as_ref()).and_then(|()| fs::write(&path, schedule.text())) {
+    match create_tagged_directory(SAVE_DIRECTORY.as_ref())
+        .and_then(|()| fs::write(&path, schedule.text()))
+    {
         Ok(()) => {
             let command = repeating_command(arguments, &format!("--stalls {}", path.display()));
             remark(&format!("run only these with: {command}"));
@@ -239,4 +259,3 @@ fn repeating_command(arguments: &Exec, source: &str) -> String {
     words.extend(command.iter().map(|word| shell_word(word.as_ref())));
     words.join(" ")
 }
-

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    env,
     io::{self, ErrorKind, Write as _},
     time::{Duration, Instant},
 };
@@ -27,20 +28,30 @@ pub(super) struct Printer {
 
 impl Printer {
     pub(super) fn new(is_verbose: bool, prints_calls: bool) -> Self {
-        Self { is_verbose, prints_calls, reported_gaps: BTreeSet::new(), last_progress: Instant::now() }
+        Self {
+            is_verbose,
+            prints_calls,
+            reported_gaps: BTreeSet::new(),
+            last_progress: Instant::now(),
+        }
     }
 
     pub(super) fn pass_on(&self, event: Event) -> Result<(), Ending> {
-        let line = |text: String| io::stderr().write_all(format!("orrery-sim: {text}\n").as_bytes());
+        let line =
+            |text: String| io::stderr().write_all(format!("orrery-sim: {text}\n").as_bytes());
         let written = match event {
-            Event::Stdout(bytes) => io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush()),
+            Event::Stdout(bytes) => {
+                io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush())
+            }
             Event::Stderr(bytes) => io::stderr().write_all(&bytes),
             Event::Call(_) if !self.prints_calls => Ok(()),
             Event::Call(call) if self.is_verbose => line(call.to_string()),
             Event::Call(call) => line(call.text),
             Event::Core(Ok(core)) => line(format!("open the core with: {core}")),
             Event::Core(Err(error)) => line(error),
-            Event::Gap(gap) if self.is_verbose => line(format!("not checked here: {}", one_line(&gap))),
+            Event::Gap(gap) if self.is_verbose => {
+                line(format!("not checked here: {}", one_line(&gap)))
+            }
             Event::Gap(_) => Ok(()),
         };
 
@@ -78,7 +89,10 @@ pub(super) fn remark(text: &str) {
 
 /// Prints the lines that belong to a remark.
 pub(super) fn details(lines: &[String]) {
+    // Source files below the current directory get their relative paths.
+    let here = env::current_dir().map(|directory| format!(" at {}/", directory.display()));
     for line in lines {
+        let line = here.as_ref().map_or_else(|_| line.clone(), |here| line.replace(here, " at "));
         print_stderr(&line.replace(TIED, " "));
     }
 }

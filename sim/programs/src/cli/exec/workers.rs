@@ -26,7 +26,7 @@ const MAX_PIECE_BYTES: usize = 16 << 10;
 
 enum Message {
     Event(Event),
-    End(Result<Run, String>),
+    End(Box<Result<Run, String>>),
 }
 
 /// Dropping it cancels the runs. It does not wait for them, because one may wait for input.
@@ -38,8 +38,15 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    pub(super) fn start(job: &Arc<Job>, seeds: RangeInclusive<u64>, count: usize, observation: &Observation, input: &RecordedInput) -> Result<Self, String> {
-        let mut workers = Self { queues: Vec::new(), next: 0, is_cancelled: observation.is_cancelled.clone() };
+    pub(super) fn start(
+        job: &Arc<Job>,
+        seeds: RangeInclusive<u64>,
+        count: usize,
+        observation: &Observation,
+        input: &RecordedInput,
+    ) -> Result<Self, String> {
+        let mut workers =
+            Self { queues: Vec::new(), next: 0, is_cancelled: observation.is_cancelled.clone() };
         for index in 0..count {
             let (sender, receiver) = sync_channel(MAX_MESSAGES);
             let own_seeds = seeds.clone().skip(index).step_by(count);
@@ -49,14 +56,21 @@ impl Workers {
 
             let work = move || {
                 for seed in own_seeds {
-                    let run = job.run(&Schedule::of_seed(seed), &observation, input.open(), &mut |event| send(&sender, event));
+                    let run = job.run(
+                        &Schedule::of_seed(seed),
+                        &observation,
+                        input.open(),
+                        &mut |event| send(&sender, event),
+                    );
                     let has_passed = run.as_ref().is_ok_and(|run| run.output.ending.is_success());
-                    if sender.send(Message::End(run)).is_err() || !has_passed {
+                    if sender.send(Message::End(Box::new(run))).is_err() || !has_passed {
                         return;
                     }
                 }
             };
-            thread::Builder::new().spawn(work).map_err(|error| format!("cannot start a thread: {error}; lower --jobs"))?;
+            thread::Builder::new()
+                .spawn(work)
+                .map_err(|error| format!("cannot start a thread: {error}; lower --jobs"))?;
             workers.queues.push(receiver);
         }
         Ok(workers)
@@ -69,7 +83,7 @@ impl Workers {
 
         loop {
             match queue.recv().expect("a worker ends only after a failure or its last seed") {
-                Message::End(run) => return run.map(Ok),
+                Message::End(run) => return (*run).map(Ok),
                 Message::Event(event) => {
                     if let Err(ending) = sink(event) {
                         return Ok(Err(ending));
@@ -87,7 +101,9 @@ impl Drop for Workers {
 }
 
 fn send(sender: &SyncSender<Message>, event: Event) -> Result<(), Ending> {
-    let split = |bytes: &[u8], stream: fn(Vec<u8>) -> Event| bytes.chunks(MAX_PIECE_BYTES).map(|piece| stream(piece.to_vec())).collect();
+    let split = |bytes: &[u8], stream: fn(Vec<u8>) -> Event| {
+        bytes.chunks(MAX_PIECE_BYTES).map(|piece| stream(piece.to_vec())).collect()
+    };
     let pieces = match event {
         Event::Stdout(bytes) => split(&bytes, Event::Stdout),
         Event::Stderr(bytes) => split(&bytes, Event::Stderr),

@@ -14,7 +14,12 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
-    host::{cache::{CacheEntry, EntryKind}, directory_copy::mode_of, executable::locate, file_tree::FileTree},
+    host::{
+        cache::{CacheEntry, EntryKind},
+        directory_copy::mode_of,
+        executable::locate,
+        file_tree::FileTree,
+    },
     supervision::Lookup,
 };
 

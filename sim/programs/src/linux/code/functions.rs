@@ -37,7 +37,8 @@ impl UnwindTable {
                 && let Ok(entry) = partial.parse(EhFrame::cie_from_offset)
                 && !entry.is_signal_trampoline()
             {
-                functions.push((entry.initial_address()..entry.end_address(), entry.offset().into()));
+                functions
+                    .push((entry.initial_address()..entry.end_address(), entry.offset().into()));
             }
         }
 

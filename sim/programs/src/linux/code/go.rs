@@ -43,7 +43,8 @@ fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 impl GoTable {
     pub(super) fn read(elf: &Elf<'_>) -> Option<Self> {
         let is_table = |name: &str| name.ends_with(".gopclntab");
-        let bytes = elf.sections().find(|section| section.name().is_ok_and(is_table))?.data().ok()?;
+        let bytes =
+            elf.sections().find(|section| section.name().is_ok_and(is_table))?.data().ok()?;
         let word = |index: usize| number(bytes, 8 + 8 * index, 8);
 
         // Later versions have addresses of four bytes, relative to the start of Go's code. The newest leave that out.

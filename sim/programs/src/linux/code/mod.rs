@@ -15,7 +15,7 @@ mod symbols;
 mod unwind;
 
 pub(crate) use self::{
-    points::{Analysis, Group, Point, is_steppable},
+    points::{Analysis, Group, Point, PointKind, is_steppable},
     runtime::is_runtime_library,
     symbols::{Frame, Symbols},
     unwind::FrameRegisters,

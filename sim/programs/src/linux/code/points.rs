@@ -13,16 +13,21 @@
 use std::ops::Range;
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
-use object::{
-    LittleEndian, Object as _, ObjectSection as _,
-    read::elf::ProgramHeader as _,
-};
+use object::{LittleEndian, Object as _, ObjectSection as _, read::elf::ProgramHeader as _};
 use zerocopy::{FromBytes, Immutable, IntoBytes, little_endian::U32};
 
-use super::{elf::{Elf, displacement, first_variable, text_segment}, functions::UnwindTable, go::GoTable, runtime::is_go_runtime};
+use super::{
+    elf::{Elf, displacement, first_variable, text_segment},
+    functions::{UnwindTable, containing},
+    go::GoTable,
+    runtime::{is_go_runtime, standard_library},
+};
 
 /// If more than one in this many of Go's functions do not decode, the start of its code is not where it seems.
 const GO_FUNCTIONS_PER_FAILURE: usize = 50;
+
+/// A function with this many indirect jumps is an interpreter with threaded code, which has one after each operation.
+const MIN_DISPATCHES: usize = 40;
 
 /// An instruction before which a thread may stall.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
@@ -39,23 +44,33 @@ impl Point {
     }
 }
 
-/// A part of a file's points, from which a seed draws separately.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Group {
-    pub(crate) is_runtime: bool,
-    pub(crate) is_atomic: bool,
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum PointKind {
+    /// A call, or an access to memory.
+    Plain,
+    /// An atomic instruction, or the first point after one.
+    Atomic,
+    /// The jump of an interpreter to its next operation.
+    Dispatch,
 }
 
-impl Group {
-    pub(crate) const ALL: [Self; 4] = [
-        Self { is_runtime: false, is_atomic: false },
-        Self { is_runtime: false, is_atomic: true },
-        Self { is_runtime: true, is_atomic: false },
-        Self { is_runtime: true, is_atomic: true },
-    ];
+/// A part of a file's points, from which a seed draws separately.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Group {
+    pub(crate) is_runtime: bool,
+    pub(crate) kind: PointKind,
+}
 
-    fn index(self) -> usize {
-        2 * usize::from(self.is_runtime) + usize::from(self.is_atomic)
+const GROUPS: usize = 6;
+
+impl Group {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        let kinds = [PointKind::Plain, PointKind::Atomic, PointKind::Dispatch];
+        kinds.into_iter().flat_map(|kind| [false, true].map(|is_runtime| Self { is_runtime, kind }))
+    }
+
+    pub(crate) fn index(self) -> usize {
+        2 * self.kind as usize + usize::from(self.is_runtime)
     }
 }
 
@@ -64,8 +79,10 @@ impl Group {
 pub(crate) struct Analysis {
     /// The address of the executable segment, minus its position in the file.
     pub(crate) displacement: u64,
+    /// Whether its functions keep their goroutine in r14.
+    pub(crate) is_go: bool,
     /// Each is in ascending order.
-    groups: [Vec<Point>; 4],
+    groups: [Vec<Point>; GROUPS],
 }
 
 impl Analysis {
@@ -81,25 +98,32 @@ impl Analysis {
         if let Some(go) = GoTable::read(elf) {
             for (addresses, record) in &go.functions {
                 let is_runtime = go.name(*record).is_none_or(is_go_runtime);
-                accepted.extend(sweep.function(addresses, Language::Go { is_runtime }));
+                accepted.extend(sweep.function(addresses, Language::Go, is_runtime));
             }
-            if (go.functions.len() - accepted.len()) * GO_FUNCTIONS_PER_FAILURE > go.functions.len() {
+            if (go.functions.len() - accepted.len()) * GO_FUNCTIONS_PER_FAILURE > go.functions.len()
+            {
                 accepted.clear();
             }
         }
+
+        let is_go = !accepted.is_empty();
+
+        let library = standard_library(elf).unwrap_or_default();
         for (addresses, _) in &UnwindTable::read(elf).functions {
-            accepted.extend(sweep.function(addresses, Language::Native));
+            let is_runtime = containing(&library, addresses.start).is_some();
+            accepted.extend(sweep.function(addresses, Language::Native, is_runtime));
         }
 
         accepted.sort_by_key(|function| function.addresses.start);
         sweep.loads.sort_unstable();
         sweep.pointers.sort_unstable();
 
-        let mut analysis = Self { displacement: sweep.displacement, ..Self::default() };
+        let mut analysis = Self { displacement: sweep.displacement, is_go, ..Self::default() };
         let mut end_of_previous = 0;
         for Function { addresses, points } in accepted {
             // A pointer to its first byte is one to the function.
-            let has_data = has_any(&sweep.loads, addresses.clone()) || has_any(&sweep.pointers, addresses.start + 1..addresses.end);
+            let has_data = has_any(&sweep.loads, addresses.clone())
+                || has_any(&sweep.pointers, addresses.start + 1..addresses.end);
             if has_data || addresses.start < end_of_previous {
                 continue;
             }
@@ -122,17 +146,22 @@ impl Analysis {
         })
     }
 
-    /// Returns the displacement, the sizes of the groups, and their points.
+    /// Returns its two fields, the sizes of the groups, and their points.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let sizes = self.groups.each_ref().map(Vec::len);
-        [self.displacement.as_bytes(), sizes.as_bytes(), self.groups.concat().as_bytes()].concat()
+        [
+            [self.displacement, self.is_go.into()].as_bytes(),
+            sizes.as_bytes(),
+            self.groups.concat().as_bytes(),
+        ]
+        .concat()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (displacement, rest) = u64::read_from_prefix(bytes).ok()?;
-        let (sizes, mut rest) = <[usize; 4]>::read_from_prefix(rest).ok()?;
+        let ([displacement, is_go], rest) = <[u64; 2]>::read_from_prefix(bytes).ok()?;
+        let (sizes, mut rest) = <[usize; GROUPS]>::read_from_prefix(rest).ok()?;
 
-        let mut analysis = Self { displacement, ..Self::default() };
+        let mut analysis = Self { displacement, is_go: is_go != 0, ..Self::default() };
         for (points, size) in analysis.groups.iter_mut().zip(sizes) {
             let (stored, remainder) = <[Point]>::ref_from_prefix_with_elems(rest, size).ok()?;
             *points = stored.to_vec();
@@ -144,7 +173,7 @@ impl Analysis {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Language {
-    Go { is_runtime: bool },
+    Go,
     Native,
 }
 
@@ -171,7 +200,9 @@ struct Sweep<'a> {
 impl<'a> Sweep<'a> {
     fn new(elf: &Elf<'a>) -> Option<Self> {
         let text = text_segment(elf)?;
-        let stubs = elf.sections().filter(|section| section.name().is_ok_and(|name| name.starts_with(".plt")));
+        let stubs = elf
+            .sections()
+            .filter(|section| section.name().is_ok_and(|name| name.starts_with(".plt")));
         Some(Self {
             code: text.data(LittleEndian, elf.data()).ok()?,
             start: text.p_vaddr(LittleEndian),
@@ -183,7 +214,12 @@ impl<'a> Sweep<'a> {
         })
     }
 
-    fn function(&mut self, addresses: &Range<u64>, language: Language) -> Option<Function> {
+    fn function(
+        &mut self,
+        addresses: &Range<u64>,
+        language: Language,
+        is_runtime: bool,
+    ) -> Option<Function> {
         u32::try_from(addresses.end).ok().filter(|_| !self.stubs.contains(&addresses.start))?;
         let position = |address: u64| Some(address.checked_sub(self.start)? as usize);
         let code = self.code.get(position(addresses.start)?..position(addresses.end)?)?;
@@ -196,27 +232,39 @@ impl<'a> Sweep<'a> {
         let targets = branch_targets(&instructions, addresses)?;
 
         // A table of jumps may lead anywhere. Without one, the bytes after an end of the flow are code only if a branch leads there.
-        let has_jump_table = instructions.iter().any(|instruction| {
-            instruction.mnemonic() == Mnemonic::Jmp && instruction.op0_kind() != OpKind::NearBranch64
-        });
+        let indirect_jumps =
+            instructions.iter().filter(|instruction| is_indirect_jump(instruction)).count();
         let mut frame = FrameUse { language, has_pointer: language != Language::Native };
         let mut points = Vec::new();
         let mut is_reached = true;
+        let mut follows_atomic = false;
 
         for instruction in &instructions {
             is_reached = is_reached || targets.binary_search(&instruction.ip()).is_ok();
             frame.has_pointer |= sets_frame_pointer(instruction);
 
-            let is_atomic = is_atomic(instruction);
-            if is_reached && (is_atomic || is_call(instruction, addresses) || self.may_share(instruction, frame)) {
-                let is_runtime = language == Language::Go { is_runtime: true };
+            let kind = if is_atomic(instruction) {
+                Some(PointKind::Atomic)
+            } else if is_call(instruction, addresses) || self.may_share(instruction, frame) {
+                Some(if follows_atomic { PointKind::Atomic } else { PointKind::Plain })
+            } else {
+                (indirect_jumps >= MIN_DISPATCHES && is_indirect_jump(instruction))
+                    .then_some(PointKind::Dispatch)
+            };
+            if let Some(kind) = kind.filter(|_| is_reached) {
                 let first_byte = code[(instruction.ip() - addresses.start) as usize];
-                let point = Point { offset: U32::new(instruction.ip() as u32), first_byte };
-                points.push((Group { is_runtime, is_atomic }, point));
+                points.push((
+                    Group { is_runtime, kind },
+                    Point { offset: U32::new(instruction.ip() as u32), first_byte },
+                ));
+                follows_atomic = is_atomic(instruction);
             }
 
-            if matches!(instruction.mnemonic(), Mnemonic::Jmp | Mnemonic::Ret | Mnemonic::Ud2 | Mnemonic::Hlt) {
-                is_reached = has_jump_table;
+            if matches!(
+                instruction.mnemonic(),
+                Mnemonic::Jmp | Mnemonic::Ret | Mnemonic::Ud2 | Mnemonic::Hlt
+            ) {
+                is_reached = indirect_jumps > 0;
             }
         }
         Some(Function { addresses: addresses.clone(), points })
@@ -225,11 +273,18 @@ impl<'a> Sweep<'a> {
     fn note_data(&mut self, instruction: &Instruction) {
         let is_fixed = matches!(instruction.memory_base(), Register::RIP | Register::None);
         let address = instruction.memory_displacement64();
-        if !is_fixed || !has_memory_operand(instruction) || address.wrapping_sub(self.start) >= self.code.len() as u64 {
+        if !is_fixed
+            || !has_memory_operand(instruction)
+            || address.wrapping_sub(self.start) >= self.code.len() as u64
+        {
             return;
         }
 
-        let uses = if instruction.mnemonic() == Mnemonic::Lea { &mut self.pointers } else { &mut self.loads };
+        let uses = if instruction.mnemonic() == Mnemonic::Lea {
+            &mut self.pointers
+        } else {
+            &mut self.loads
+        };
         uses.push(address);
     }
 
@@ -245,7 +300,9 @@ impl<'a> Sweep<'a> {
                 Register::RBP => !frame.has_pointer,
                 // Go keeps the current goroutine there.
                 Register::R14 => frame.language == Language::Native,
-                Register::RIP | Register::None => self.variables.contains(&instruction.memory_displacement64()),
+                Register::RIP | Register::None => {
+                    self.variables.contains(&instruction.memory_displacement64())
+                }
                 _ => true,
             }
     }
@@ -297,12 +354,18 @@ fn has_memory_operand(instruction: &Instruction) -> bool {
 
 /// An exchange with memory needs no prefix.
 fn is_atomic(instruction: &Instruction) -> bool {
-    instruction.has_lock_prefix() || instruction.mnemonic() == Mnemonic::Xchg && has_memory_operand(instruction)
+    instruction.has_lock_prefix()
+        || instruction.mnemonic() == Mnemonic::Xchg && has_memory_operand(instruction)
+}
+
+fn is_indirect_jump(instruction: &Instruction) -> bool {
+    instruction.mnemonic() == Mnemonic::Jmp && instruction.op0_kind() != OpKind::NearBranch64
 }
 
 /// A jump out of the function is a tail call.
 fn is_call(instruction: &Instruction, function: &Range<u64>) -> bool {
-    let leaves = instruction.op0_kind() == OpKind::NearBranch64 && !function.contains(&instruction.near_branch64());
+    let leaves = instruction.op0_kind() == OpKind::NearBranch64
+        && !function.contains(&instruction.near_branch64());
     instruction.mnemonic() == Mnemonic::Call || instruction.mnemonic() == Mnemonic::Jmp && leaves
 }
 
@@ -317,10 +380,49 @@ pub(crate) fn is_steppable(code: &[u8]) -> bool {
     use Mnemonic::{Cpuid, Int, Int3, Popfq, Pushfq, Rdtsc, Rdtscp, Syscall};
 
     let instruction = Decoder::new(64, code, DecoderOptions::NONE).decode();
-    let jumps_to_itself = instruction.op0_kind() == OpKind::NearBranch64 && instruction.near_branch64() == 0;
+    let jumps_to_itself =
+        instruction.op0_kind() == OpKind::NearBranch64 && instruction.near_branch64() == 0;
     !(instruction.is_invalid()
         || instruction.has_rep_prefix()
         || instruction.has_repne_prefix()
         || jumps_to_itself
-        || matches!(instruction.mnemonic(), Cpuid | Int | Int3 | Popfq | Pushfq | Rdtsc | Rdtscp | Syscall))
+        || matches!(
+            instruction.mnemonic(),
+            Cpuid | Int | Int3 | Popfq | Pushfq | Rdtsc | Rdtscp | Syscall
+        ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::linux::code::Symbols;
+
+    #[test]
+    fn analysis_reads_back_from_its_encoding() {
+        let analysis = Analysis::of(&std::fs::read("/bin/true").unwrap());
+        let encoded = analysis.encode();
+        assert!(Group::all().any(|group| !analysis.points(group).is_empty()));
+
+        assert_eq!(Analysis::decode(&encoded).unwrap().encode(), encoded);
+        assert!(Analysis::decode(&encoded[..encoded.len() - 1]).is_none());
+    }
+
+    #[test]
+    fn damaged_file_has_points_only_at_its_own_bytes() {
+        let intact = std::fs::read("/bin/true").unwrap();
+
+        // The headers of the segments are at the start, and those of the sections at the end.
+        let length = intact.len();
+        for position in (0..700).chain(length - 2_000..length).step_by(29) {
+            let mut bytes = intact.clone();
+            bytes[position] = 0xff;
+
+            let analysis = Analysis::of(&bytes);
+            for point in Group::all().flat_map(|group| analysis.points(group)) {
+                let position = point.offset().wrapping_sub(analysis.displacement);
+                assert_eq!(bytes[position as usize], point.first_byte);
+            }
+            assert_eq!(Symbols::of(&bytes).frames("true", 0x2400).len(), 1);
+        }
+    }
 }

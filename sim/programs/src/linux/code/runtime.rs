@@ -1,5 +1,12 @@
 //! The recognition of a language's runtime, whose code gets fewer stalls and whose frames a report skips.
 
+use std::ops::Range;
+
+use gimli::{Dwarf, EndianSlice, LittleEndian};
+use object::{CompressionFormat, Object as _, ObjectSection as _};
+
+use super::elf::Elf;
+
 const LIBRARIES: [&str; 10] = [
     "ld-linux",
     "ld-musl",
@@ -23,6 +30,37 @@ const SOURCE_DIRECTORIES: [&str; 5] =
 
 pub(crate) fn is_runtime_library(name: &str) -> bool {
     LIBRARIES.iter().any(|library| name.starts_with(library))
+}
+
+/// Returns the addresses of the units of a standard library that is linked into a file, in ascending order, if DWARF shows them.
+pub(super) fn standard_library(elf: &Elf<'_>) -> gimli::Result<Vec<(Range<u64>, ())>> {
+    // Decompressing would take longer than all the rest of an analysis.
+    let dwarf = Dwarf::load(|id| {
+        let section =
+            elf.section_by_name(id.name()).and_then(|section| section.compressed_data().ok());
+        let plain = section.filter(|section| section.format == CompressionFormat::None);
+        gimli::Result::Ok(EndianSlice::new(
+            plain.map_or(&[][..], |section| section.data),
+            LittleEndian,
+        ))
+    })?;
+
+    let mut library = Vec::new();
+    let mut headers = dwarf.units();
+    while let Some(header) = headers.next()? {
+        let unit = dwarf.unit(header)?;
+        let paths = [unit.comp_dir, unit.name].into_iter().flatten();
+        if paths.map(|path| path.to_string_lossy()).any(|path| is_native_runtime(None, Some(&path)))
+        {
+            let mut ranges = dwarf.unit_ranges(&unit)?;
+            while let Some(range) = ranges.next()? {
+                library.push((range.begin..range.end, ()));
+            }
+        }
+    }
+
+    library.sort_by_key(|(addresses, ())| addresses.start);
+    Ok(library)
 }
 
 /// A function without a package is one of the runtime's in assembly.

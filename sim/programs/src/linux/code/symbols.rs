@@ -35,6 +35,11 @@ impl Frame {
         let place = format!("{module}+{offset:#x}");
         Self { function: None, place, is_runtime: is_runtime_library(module), has_line: false }
     }
+
+    /// Returns its place without the directory.
+    pub(crate) fn short_place(&self) -> String {
+        one_line(self.place.rsplit('/').next().unwrap_or_default())
+    }
 }
 
 impl fmt::Display for Frame {
@@ -82,8 +87,12 @@ impl Symbols {
 
         let mut names = Vec::new();
         for symbol in elf.symbols().chain(elf.dynamic_symbols()) {
-            if let (SymbolKind::Text, 1.., Ok(name)) = (symbol.kind(), symbol.size(), symbol.name()) {
-                names.push((symbol.address()..symbol.address().saturating_add(symbol.size()), name.to_owned()));
+            if let (SymbolKind::Text, 1.., Ok(name)) = (symbol.kind(), symbol.size(), symbol.name())
+            {
+                names.push((
+                    symbol.address()..symbol.address().saturating_add(symbol.size()),
+                    name.to_owned(),
+                ));
             }
         }
         names.sort_by_key(|(addresses, _)| addresses.start);
@@ -97,7 +106,12 @@ impl Symbols {
         }
     }
 
-    pub(crate) fn caller(&self, offset: u64, registers: FrameRegisters, read: ReadWord<'_>) -> Option<FrameRegisters> {
+    pub(crate) fn caller(
+        &self,
+        offset: u64,
+        registers: FrameRegisters,
+        read: ReadWord<'_>,
+    ) -> Option<FrameRegisters> {
         self.unwinding.caller(offset, registers, read)
     }
 
@@ -108,17 +122,26 @@ impl Symbols {
             let unnamed = Frame::without_symbols(module, offset);
             let is_runtime = match in_go {
                 Some(_) => function.as_deref().is_none_or(is_go_runtime),
-                None => unnamed.is_runtime || is_native_runtime(function.as_deref(), line.map(|(file, _)| file)),
+                None => {
+                    unnamed.is_runtime
+                        || is_native_runtime(function.as_deref(), line.map(|(file, _)| file))
+                }
             };
             let place = line.map_or(unnamed.place, |(file, line)| format!("{file}:{line}"));
             Frame { function, place, is_runtime, has_line: line.is_some() }
         };
 
         let mut frames = Vec::new();
-        if let Some(Ok(mut inlined)) = self.dwarf.as_ref().map(|dwarf| dwarf.find_frames(offset).skip_all_loads()) {
+        if let Some(Ok(mut inlined)) =
+            self.dwarf.as_ref().map(|dwarf| dwarf.find_frames(offset).skip_all_loads())
+        {
             while let Ok(Some(addr2line::Frame { function, location, .. })) = inlined.next() {
-                let name = function.and_then(|function| Some(function.demangle().ok()?.into_owned()));
-                frames.push(frame(name, location.and_then(|location| location.file.zip(location.line))));
+                let name =
+                    function.and_then(|function| Some(function.demangle().ok()?.into_owned()));
+                frames.push(frame(
+                    name,
+                    location.and_then(|location| location.file.zip(location.line)),
+                ));
             }
         }
         if !frames.is_empty() {
@@ -129,6 +152,9 @@ impl Symbols {
             return vec![frame(Some(function.into()), Some((file, line)))];
         }
         let symbol = containing(&self.names, offset);
-        vec![frame(symbol.map(|(_, name)| addr2line::demangle_auto(name.into(), None).into_owned()), None)]
+        vec![frame(
+            symbol.map(|(_, name)| addr2line::demangle_auto(name.into(), None).into_owned()),
+            None,
+        )]
     }
 }

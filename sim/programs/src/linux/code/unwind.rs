@@ -28,7 +28,12 @@ impl FrameRegisters {
 
 impl UnwindTable {
     /// Unwinds a frame whose instruction has this offset in the file.
-    pub(super) fn caller(&self, offset: u64, registers: FrameRegisters, read: ReadWord<'_>) -> Option<FrameRegisters> {
+    pub(super) fn caller(
+        &self,
+        offset: u64,
+        registers: FrameRegisters,
+        read: ReadWord<'_>,
+    ) -> Option<FrameRegisters> {
         let Some((_, entry)) = containing(&self.functions, offset) else {
             return registers.caller_by_pointer(read);
         };
@@ -36,18 +41,27 @@ impl UnwindTable {
         let section = self.section();
         let entry = section.fde_from_offset(&self.bases, *entry, EhFrame::cie_from_offset).ok()?;
         let mut context = UnwindContext::new();
-        let row = entry.unwind_info_for_address(&section, &self.bases, &mut context, offset).ok()?;
+        let row =
+            entry.unwind_info_for_address(&section, &self.bases, &mut context, offset).ok()?;
 
         // The rules are relative to the caller's stack pointer.
         let stack = match *row.cfa() {
-            CfaRule::RegisterAndOffset { register: X86_64::RSP, offset } => registers.stack.checked_add_signed(offset)?,
-            CfaRule::RegisterAndOffset { register: X86_64::RBP, offset } => registers.frame.checked_add_signed(offset)?,
+            CfaRule::RegisterAndOffset { register: X86_64::RSP, offset } => {
+                registers.stack.checked_add_signed(offset)?
+            }
+            CfaRule::RegisterAndOffset { register: X86_64::RBP, offset } => {
+                registers.frame.checked_add_signed(offset)?
+            }
             _ => return registers.caller_by_pointer(read),
         };
         let saved = |register| match row.register(register)? {
             RegisterRule::Offset(offset) => read(stack.checked_add_signed(offset)?),
             _ => None,
         };
-        Some(FrameRegisters { instruction: saved(X86_64::RA)?, stack, frame: saved(X86_64::RBP).unwrap_or(registers.frame) })
+        Some(FrameRegisters {
+            instruction: saved(X86_64::RA)?,
+            stack,
+            frame: saved(X86_64::RBP).unwrap_or(registers.frame),
+        })
     }
 }

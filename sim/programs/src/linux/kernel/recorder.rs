@@ -21,7 +21,10 @@ use crate::{
         abi::{Call, Id, errno_of},
         trace::signal_symbol,
     },
-    supervision::{Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine, stall::{NoteKind, OrderNote, Stall}},
+    supervision::{
+        Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine,
+        stall::{NoteKind, OrderNote, Stall},
+    },
 };
 
 /// The maximum output of one start of a program.

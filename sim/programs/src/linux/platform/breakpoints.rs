@@ -1,6 +1,6 @@
 //! Breakpoints in a real thread: `int3` in the code of files, and the debug registers for generated code, which may change at any time.
 
-use std::{mem::offset_of, ops::Range};
+use std::{fs::File, mem::offset_of, ops::Range, os::unix::fs::FileExt as _};
 
 use libc::{SI_KERNEL, TRAP_HWBKPT};
 use nix::sys::{
@@ -12,13 +12,15 @@ use super::{
     ptrace::{RealThread, Stop},
     spin::TICK,
 };
-use crate::linux::code::is_steppable;
+use crate::linux::{abi::PAGE_BYTES, code::is_steppable};
 
 pub(crate) const INT3: u8 = 0xcc;
 /// The addresses in a thread's debug registers. Zero stands for none.
 pub(crate) type DebugRegisters = [u64; 4];
 
 const CONTROL_REGISTER: usize = 7;
+/// The number of patches in one page from which it is read and written at once.
+const MIN_BULK_PATCHES: usize = 3;
 const MAX_INSTRUCTION_BYTES: usize = 15;
 
 /// The change of one byte of code. It is left out if the program has another byte there.
@@ -44,8 +46,42 @@ pub(super) fn breakpoint_kind(signal_code: i32) -> Option<BreakpointKind> {
     }
 }
 
-/// Applies a patch. The kernel copies the page, so neither the file nor another process changes.
-pub(super) fn apply(thread: RealThread, Patch { address, from, to }: Patch) {
+/// Applies patches, fastest if they are in ascending order. The kernel copies their pages, so neither a file nor another process changes.
+pub(super) fn apply_all(thread: RealThread, patches: &[Patch]) {
+    let open =
+        || File::options().read(true).write(true).open(format!("/proc/{}/mem", thread.0)).ok();
+    let mut memory = None;
+
+    for page in patches.chunk_by(|one, next| one.address / PAGE_BYTES == next.address / PAGE_BYTES)
+    {
+        let bulk = (page.len() >= MIN_BULK_PATCHES)
+            .then(|| memory.get_or_insert_with(open).as_ref())
+            .flatten();
+
+        // A kernel may forbid such writes to code.
+        if bulk.is_none_or(|memory| apply_to_page(memory, page).is_err()) {
+            for patch in page {
+                apply(thread, *patch);
+            }
+        }
+    }
+}
+
+fn apply_to_page(memory: &File, patches: &[Patch]) -> std::io::Result<()> {
+    let start = patches[0].address / PAGE_BYTES * PAGE_BYTES;
+    let mut page = [0; PAGE_BYTES as usize];
+    memory.read_exact_at(&mut page, start)?;
+
+    for Patch { address, from, to } in patches {
+        let byte = &mut page[(address - start) as usize];
+        if byte == from {
+            *byte = *to;
+        }
+    }
+    memory.write_all_at(&page, start)
+}
+
+fn apply(thread: RealThread, Patch { address, from, to }: Patch) {
     // An aligned word lies within one page.
     let word_address = (address & !7) as AddressType;
     let Ok(word) = ptrace::read(thread.0, word_address) else { return };

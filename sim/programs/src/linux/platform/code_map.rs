@@ -84,13 +84,18 @@ fn module_name(path: &str) -> String {
 }
 
 /// Lists the code of a process, whose program has this path in the simulation. Ours, and that of deleted files, is left out.
-pub(super) fn code_mappings(real: &Processes, process: RealThread, executable: &str) -> Vec<CodeMapping> {
+pub(super) fn code_mappings(
+    real: &Processes,
+    process: RealThread,
+    executable: &str,
+) -> Vec<CodeMapping> {
     let own_file = |inode: u64| {
         let link = format!("/proc/{}/exe", process.0);
         if fs::metadata(&link).is_ok_and(|metadata| metadata.ino() == inode) {
             return Some(CodeFile { name: module_name(executable), path: link });
         }
-        let memory = real.memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
+        let memory =
+            real.memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
         Some(CodeFile { name: OWN_LIBRARY.into(), path: memory.path() })
     };
 
@@ -98,7 +103,8 @@ pub(super) fn code_mappings(real: &Processes, process: RealThread, executable: &
         let mut fields = line.splitn(6, ' ').map(str::trim);
         let (start, end) = fields.next()?.split_once('-')?;
         let access = fields.next().filter(|access| access.ends_with("xp"))?;
-        let [start, end, position] = [start, end, fields.next()?].map(|text| u64::from_str_radix(text, 16).ok());
+        let [start, end, position] =
+            [start, end, fields.next()?].map(|text| u64::from_str_radix(text, 16).ok());
         let inode = fields.nth(1)?.parse().ok()?;
 
         let file = match fields.next().unwrap_or_default() {
@@ -109,12 +115,22 @@ pub(super) fn code_mappings(real: &Processes, process: RealThread, executable: &
             }
             _ => return None,
         };
-        Some(CodeMapping { addresses: start?..end?, position: position?, is_writable: access.contains('w'), file })
+        Some(CodeMapping {
+            addresses: start?..end?,
+            position: position?,
+            is_writable: access.contains('w'),
+            file,
+        })
     };
     process.proc_file("maps").unwrap_or_default().lines().filter_map(parse).collect()
 }
 
-pub(super) fn read_code_map(real: &Processes, process: RealThread, executable: &str, has_runtime: bool) -> CodeMap {
+pub(super) fn read_code_map(
+    real: &Processes,
+    process: RealThread,
+    executable: &str,
+    has_runtime: bool,
+) -> CodeMap {
     let mut map = CodeMap::default();
     for mapping in code_mappings(real, process, executable) {
         let Some(file) = &mapping.file else {
@@ -127,7 +143,12 @@ pub(super) fn read_code_map(real: &Processes, process: RealThread, executable: &
             && let Some(analysis) = analysis_of(file)
         {
             let bias = mapping.bias(analysis.displacement);
-            map.modules.push(Module { name: file.name.clone(), addresses: mapping.addresses, bias, analysis });
+            map.modules.push(Module {
+                name: file.name.clone(),
+                addresses: mapping.addresses,
+                bias,
+                analysis,
+            });
         }
     }
     map

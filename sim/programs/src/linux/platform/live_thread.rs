@@ -9,7 +9,10 @@ use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
-    breakpoints::{BreakpointKind, DebugRegisters, Patch, apply, breakpoint_kind, set_debug_registers, step_over, step_within},
+    breakpoints::{
+        BreakpointKind, DebugRegisters, Patch, apply_all, breakpoint_kind, set_debug_registers,
+        step_over, step_within,
+    },
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
     loaded_program::{LoadedProgram, prepare_program},
@@ -37,7 +40,7 @@ pub(crate) enum Trap {
     /// An instruction has faulted. The thread must enter a handler, or end.
     Fault { signal: c_int, instruction: u64 },
     /// It has executed the `int3` at this address, which may be the program's own. If so, it has faulted.
-    Breakpoint(u64),
+    Breakpoint { address: u64, r14: u64 },
     /// It has reached the address in one of its debug registers.
     DebugRegister(u64),
     /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
@@ -72,7 +75,14 @@ pub(super) struct LiveThread {
 /// Starting and ending.
 impl LiveThread {
     pub(super) fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
-        Self { thread, leader, registers, is_dirty: true, ticks: 0, debug_registers: DebugRegisters::default() }
+        Self {
+            thread,
+            leader,
+            registers,
+            is_dirty: true,
+            ticks: 0,
+            debug_registers: DebugRegisters::default(),
+        }
     }
 
     /// Starts a process under a filter. It must [`execute`](Self::execute) a program before it runs.
@@ -178,7 +188,8 @@ impl LiveThread {
     pub(super) fn run(&mut self, resumption: &Resumption) -> Trap {
         self.prepare_to_run(resumption.debug_registers);
 
-        let passage = resumption.original.map(|byte| step_over(self.thread, self.registers.rip, byte));
+        let passage =
+            resumption.original.map(|byte| step_over(self.thread, self.registers.rip, byte));
         let mut fault = passage.and_then(Result::err);
         let trap = loop {
             let stop = fault.take().unwrap_or_else(|| self.thread.resume(None));
@@ -214,7 +225,9 @@ impl LiveThread {
                 Some(Trap::Call)
             }
             // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
-            Stop::Signal(TICK) => self.tick().unwrap_or_else(|other| self.trap_at(other, resumption)),
+            Stop::Signal(TICK) => {
+                self.tick().unwrap_or_else(|other| self.trap_at(other, resumption))
+            }
             Stop::Signal(signal) => self.trap_at_signal(signal, resumption),
             other => lost_control(format_args!("it has stopped with {other:?}")),
         }
@@ -236,7 +249,12 @@ impl LiveThread {
         // The kernel reports a trapped instruction as a segmentation fault.
         let mut registers = self.thread.registers();
         if signal == Signal::SIGSEGV
-            && let Some(emulated) = emulate_instruction(self.thread, &mut registers, resumption.counter, resumption.cores)
+            && let Some(emulated) = emulate_instruction(
+                self.thread,
+                &mut registers,
+                resumption.counter,
+                resumption.cores,
+            )
         {
             self.thread.set_registers(registers);
             self.registers = registers;
@@ -245,11 +263,14 @@ impl LiveThread {
 
         // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
         // Any other real signal comes at a real time, and is discarded.
-        let code = FAULTS.contains(&signal).then(|| self.thread.signal_code()).filter(|code| *code > 0)?;
+        let code =
+            FAULTS.contains(&signal).then(|| self.thread.signal_code()).filter(|code| *code > 0)?;
 
         self.registers = registers;
         Some(match breakpoint_kind(code).filter(|_| signal == Signal::SIGTRAP) {
-            Some(BreakpointKind::Software) => Trap::Breakpoint(registers.rip - 1),
+            Some(BreakpointKind::Software) => {
+                Trap::Breakpoint { address: registers.rip - 1, r14: registers.r14 }
+            }
             Some(BreakpointKind::Hardware) => Trap::DebugRegister(registers.rip),
             None => Trap::Fault { signal: signal as c_int, instruction: registers.rip },
         })
@@ -259,9 +280,7 @@ impl LiveThread {
 /// Breakpoints.
 impl LiveThread {
     pub(super) fn patch(&self, patches: &[Patch]) {
-        for patch in patches {
-            apply(self.thread, *patch);
-        }
+        apply_all(self.thread, patches);
     }
 
     /// Moves the thread back to the instruction whose `int3` it has executed.

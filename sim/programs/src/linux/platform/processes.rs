@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use super::{backtrace::SymbolCache, live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
+use super::{
+    backtrace::SymbolCache, live_thread::LiveThread, ptrace::RealThread,
+    shared_memory::SharedMemory,
+};
 
 /// The number of a thread or a memory, in the order of their creation.
 pub(super) type Handle = u32;

@@ -16,7 +16,10 @@ use syscalls::Sysno;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes as _;
 
-use super::{breakpoints::breakpoint_kind, ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, lost_control}};
+use super::{
+    breakpoints::breakpoint_kind,
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, lost_control},
+};
 use crate::linux::abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval};
 
 /// The signal of the timer, which the program never sees, and its period in CPU time.
@@ -48,7 +51,9 @@ pub(super) fn start_ticks(thread: RealThread, base: &Registers) -> Result<(), Er
 fn step(thread: RealThread) -> Result<Registers, Stop> {
     loop {
         match thread.step() {
-            Stop::Signal(Signal::SIGTRAP) if breakpoint_kind(thread.signal_code()).is_none() => break,
+            Stop::Signal(Signal::SIGTRAP) if breakpoint_kind(thread.signal_code()).is_none() => {
+                break;
+            }
             // The timer keeps running while the thread is stepped.
             Stop::Signal(TICK) => {}
             other => return Err(other),

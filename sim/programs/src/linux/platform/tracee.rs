@@ -10,8 +10,8 @@ use syscalls::Sysno;
 use super::{
     backtrace::{backtrace, generated_returns},
     breakpoints::Patch,
-    code_map::{CodeMap, code_mappings, read_code_map},
     cache::{Answer, Session},
+    code_map::{CodeMap, code_mappings, read_code_map},
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
     live_thread::{LiveThread, Resumption, Trap},
@@ -24,7 +24,10 @@ use super::{
     vdso,
 };
 use crate::{
-    linux::{abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr}, code::Frame},
+    linux::{
+        abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr},
+        code::Frame,
+    },
     supervision::CoreFile,
 };
 
@@ -195,9 +198,12 @@ impl Tracee {
 impl Tracee {
     /// Returns the code of its process, whose program has this path. The runtime's libraries are analyzed only on request.
     pub(crate) fn code_map(&self, executable: &str, has_runtime: bool) -> CodeMap {
-        self.session.ask((self.handle, executable.to_owned(), has_runtime), |real, (handle, executable, has_runtime)| {
-            read_code_map(real, real.threads[handle].leader, executable, *has_runtime)
-        })
+        self.session.ask(
+            (self.handle, executable.to_owned(), has_runtime),
+            |real, (handle, executable, has_runtime)| {
+                read_code_map(real, real.threads[handle].leader, executable, *has_runtime)
+            },
+        )
     }
 
     pub(crate) fn patch(&self, patches: Vec<Patch>) {

@@ -2,7 +2,7 @@
 //!
 //! A call without a row fails with `ENOSYS`, and is reported.
 
-use libc::{PROT_EXEC, PROT_READ, PROT_WRITE, MADV_FREE, MAP_ANONYMOUS, MAP_FIXED, MAP_SHARED};
+use libc::{MADV_FREE, MAP_ANONYMOUS, MAP_FIXED, MAP_SHARED, PROT_EXEC, PROT_READ, PROT_WRITE};
 use nix::errno::Errno;
 use syscalls::Sysno;
 
@@ -243,13 +243,18 @@ fn memory_calls() -> Vec<Row> {
     const NO_SWAP: &str = "The machine has no swap";
     let mask = MAP_ANONYMOUS | MAP_SHARED | MAP_FIXED;
     let new_private_memory = Exemption::If { argument: 3, mask, value: MAP_ANONYMOUS };
-    let all_but_writable_code = Exemption::Unless { argument: 2, value: PROT_READ | PROT_WRITE | PROT_EXEC };
+    let all_but_writable_code =
+        Exemption::Unless { argument: 2, value: PROT_READ | PROT_WRITE | PROT_EXEC };
     let all_but_free = Exemption::Unless { argument: 2, value: MADV_FREE };
 
     vec![
         passed_through(Sysno::brk, "It concerns only the process's memory"),
-        partial(Sysno::mprotect, memory::mprotect, "It cannot make a read-only, shared mapping of a file writable")
-            .exempt(all_but_writable_code),
+        partial(
+            Sysno::mprotect,
+            memory::mprotect,
+            "It cannot make a read-only, shared mapping of a file writable",
+        )
+        .exempt(all_but_writable_code),
         emulated(Sysno::mmap, memory::mmap)
             .exempt(new_private_memory)
             .shows(5, &[HEX])

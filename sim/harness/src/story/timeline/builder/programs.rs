@@ -61,7 +61,8 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             }
             Annotation::Stall { node, text } => {
                 let item = self.begin(Kind::Note, &[node], &text, &format!("n{node}: {text}"));
-                self.items[item].source = if self.has_listed_stalls { Source::ListedStall } else { Source::Stall };
+                self.items[item].source =
+                    if self.has_listed_stalls { Source::ListedStall } else { Source::Stall };
             }
             Annotation::CrashPoint { node, is_kill, operation } => {
                 let name = crash_name(is_kill);

@@ -64,7 +64,7 @@ impl Kernel {
                 Trap::Spin { instruction, is_computing } => {
                     return self.preempt(instruction, is_computing);
                 }
-                Trap::Breakpoint(address) => match self.pass_breakpoint(address) {
+                Trap::Breakpoint { address, r14 } => match self.pass_breakpoint(address, r14) {
                     Passage::GoesOn => false,
                     Passage::Stalls => true,
                     Passage::Faults => self.fault(SIGTRAP, address + 1),

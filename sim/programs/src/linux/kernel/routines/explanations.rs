@@ -24,8 +24,10 @@ const CONTENDED: u32 = 2;
 
 /// Returns the frames of the user's code: those with source lines if there are any, and all if every one is the runtime's.
 fn own_frames(frames: &[Frame]) -> Vec<&Frame> {
-    let filters: [fn(&&Frame) -> bool; 3] = [|frame| !frame.is_runtime && frame.has_line, |frame| !frame.is_runtime, |_| true];
-    let mut choices = filters.into_iter().map(|filter| frames.iter().filter(filter).collect::<Vec<_>>());
+    let filters: [fn(&&Frame) -> bool; 3] =
+        [|frame| !frame.is_runtime && frame.has_line, |frame| !frame.is_runtime, |_| true];
+    let mut choices =
+        filters.into_iter().map(|filter| frames.iter().filter(filter).collect::<Vec<_>>());
     choices.find(|own| !own.is_empty()).unwrap_or_default()
 }
 
@@ -52,6 +54,18 @@ impl Kernel {
         own_frames(&self.backtrace(id)).first().map(|frame| format!(" {frame}")).unwrap_or_default()
     }
 
+    /// Like [`whereabouts`](Self::whereabouts), with the line of the caller. The innermost frame may be a small helper's.
+    fn whereabouts_and_caller(&self, id: Id) -> String {
+        let frames = self.backtrace(id);
+        match own_frames(&frames)[..] {
+            [] => String::new(),
+            [frame, caller, ..] if caller.has_line => {
+                format!(" {frame}, called from {}", caller.short_place())
+            }
+            [frame, ..] => format!(" {frame}"),
+        }
+    }
+
     /// Describes a stall of the current thread. Only a listed one is worth the loading of symbols.
     pub(super) fn trace_stall(&mut self, stall: &Stall) {
         if !self.recorder.traces() {
@@ -62,9 +76,13 @@ impl Kernel {
         let is_explained = self.threads.stalls.explanation.is_some();
         let place = match &stall.place {
             Place::Call(name) if name == START => " at its start".into(),
-            Place::Call(name) if is_explained => format!(" after {name}(…){}", self.whereabouts(id)),
+            Place::Call(name) if is_explained => {
+                format!(" after {name}(…){}", self.whereabouts_and_caller(id))
+            }
             Place::Call(name) => format!(" after {name}(…)"),
-            Place::Instruction { .. } | Place::Generated { .. } if is_explained => self.whereabouts(id),
+            Place::Instruction { .. } | Place::Generated { .. } if is_explained => {
+                self.whereabouts_and_caller(id)
+            }
             Place::Instruction { module, offset } => format!(" at {module}+{offset:#x}"),
             Place::Generated { .. } => " in generated code".into(),
         };
@@ -85,11 +103,20 @@ impl Kernel {
         self.explain_end_of_stall(id);
 
         let Some(explanation) = &mut self.threads.stalls.explanation else { return };
-        let overtaken = explanation.last_runner.replace(id).filter(|last| explanation.has_switches && *last != id);
-        if let Some(last) = overtaken.filter(|last| self.threads.find_thread(*last).is_some_and(Thread::is_runnable))
+        let overtaken = explanation
+            .last_runner
+            .replace(id)
+            .filter(|last| explanation.has_switches && *last != id);
+        if let Some(last) = overtaken
+            .filter(|last| self.threads.find_thread(*last).is_some_and(Thread::is_runnable))
             && self.backtrace(last).iter().any(|frame| !frame.is_runtime)
         {
-            let text = format!("{} overtakes {}{}", self.thread_label(id), self.thread_label(last), self.whereabouts(last));
+            let text = format!(
+                "{} overtakes {}{}",
+                self.thread_label(id),
+                self.thread_label(last),
+                self.whereabouts(last)
+            );
             self.recorder.note_order(NoteKind::Switch, text);
         }
     }
@@ -109,19 +136,35 @@ impl Kernel {
 
     pub(super) fn explain_fault(&mut self, signal: i32) {
         self.explain_progress(|kernel| {
-            format!("gets {}{}", signal_symbol(signal), kernel.whereabouts(kernel.threads.thread_id()))
+            format!(
+                "gets {}{}",
+                signal_symbol(signal),
+                kernel.whereabouts(kernel.threads.thread_id())
+            )
         });
     }
 
     /// Notes, for each stalled thread, how far the current one has come.
     fn explain_progress(&mut self, describe: impl FnOnce(&Self) -> String) {
-        if self.threads.stalls.explanation.as_ref().is_none_or(|explanation| explanation.overtakers.is_empty()) {
+        if self
+            .threads
+            .stalls
+            .explanation
+            .as_ref()
+            .is_none_or(|explanation| explanation.overtakers.is_empty())
+        {
             return;
         }
 
         let id = self.threads.thread_id();
         let text = format!("{} {}", self.thread_label(id), describe(self));
-        for overtakers in self.threads.stalls.explanation.iter_mut().flat_map(|explanation| explanation.overtakers.values_mut()) {
+        for overtakers in self
+            .threads
+            .stalls
+            .explanation
+            .iter_mut()
+            .flat_map(|explanation| explanation.overtakers.values_mut())
+        {
             overtakers.insert(id, text.clone());
         }
     }
@@ -129,7 +172,11 @@ impl Kernel {
     /// Lists the threads that have run while one has stalled, if it has.
     pub(super) fn explain_end_of_stall(&mut self, id: Id) {
         let explanation = self.threads.stalls.explanation.as_mut();
-        let Some(overtakers) = explanation.and_then(|explanation| explanation.overtakers.remove(&id)) else { return };
+        let Some(overtakers) =
+            explanation.and_then(|explanation| explanation.overtakers.remove(&id))
+        else {
+            return;
+        };
 
         // The newest threads are the least likely to be a runtime's.
         let omitted = overtakers.len().saturating_sub(MAX_OVERTAKERS);
@@ -145,10 +192,20 @@ impl Kernel {
     /// Describes what each thread waits for, and its stack. Threads that are alike share an entry.
     pub(crate) fn describe_threads(&self) -> Vec<String> {
         let mut entries: Vec<(Vec<Id>, Vec<String>)> = Vec::new();
-        for id in self.threads.process_ids().into_iter().flat_map(|process| self.threads.threads_of(process)) {
+        for id in self
+            .threads
+            .process_ids()
+            .into_iter()
+            .flat_map(|process| self.threads.threads_of(process))
+        {
             let frames = self.backtrace(id);
             let mut lines = vec![self.describe_wait(id)];
-            lines.extend(own_frames(&frames).into_iter().take(MAX_FRAMES).map(|frame| format!("    {frame}")));
+            lines.extend(
+                own_frames(&frames)
+                    .into_iter()
+                    .take(MAX_FRAMES)
+                    .map(|frame| format!("    {frame}")),
+            );
 
             match entries.iter_mut().find(|(_, other)| *other == lines) {
                 Some((ids, _)) => ids.push(id),
@@ -159,7 +216,11 @@ impl Kernel {
         let omitted: usize = entries.iter().skip(MAX_STACKS).map(|(ids, _)| ids.len()).sum();
         let mut listing = Vec::new();
         for (ids, mut lines) in entries.into_iter().take(MAX_STACKS) {
-            let others = if ids.len() > 1 { format!(", like {},", count(ids.len() - 1, "other")) } else { String::new() };
+            let others = if ids.len() > 1 {
+                format!(", like {},", count(ids.len() - 1, "other"))
+            } else {
+                String::new()
+            };
             lines[0] = format!("{}{others} {}", self.thread_label(ids[0]), lines[0]);
             listing.extend(lines);
         }

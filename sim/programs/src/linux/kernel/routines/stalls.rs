@@ -5,10 +5,12 @@ use zerocopy::IntoBytes as _;
 use crate::{
     linux::{
         abi::Call,
+        code::PointKind,
         kernel::{
             state::Kernel,
             threads::stalls::{
                 listed::Runner,
+                odds::{Draw, Pass},
                 passes::{EndedCall, Passes},
             },
         },
@@ -19,10 +21,16 @@ use crate::{
 
 /// One call in this many has its stack searched for returns to generated code.
 const CALLS_PER_SEARCH: usize = 4;
-/// The number of passes after which a thread's debug registers are cleared until the next epoch.
-const MAX_GENERATED_PASSES: u64 = 96;
-/// The number of steps after a return to generated code is below a power of two, up to this one.
-const MAX_STEP_DOUBLINGS: usize = 8;
+/// The cost of the passes after which a thread's debug registers are cleared until the next epoch: while it has made few calls, and later.
+const YOUNG_CALLS: u64 = 100;
+const YOUNG_BUDGET: u64 = 2_048;
+const LATER_BUDGET: u64 = 96;
+/// A pass within this many bytes of the outermost has this cost, and a deeper one has a cost of one and this weight.
+const SHALLOW_BYTES: u64 = 1_024;
+const SHALLOW_COST: u64 = 4;
+const DEEP_WEIGHT: f64 = 1.0 / 256.0;
+/// The number of draws with which a thread tries to fill its debug registers.
+const REGISTER_DRAWS: usize = 16;
 /// The key under which a thread counts the generated code that it passes.
 const GENERATED_CODE: u64 = 0;
 
@@ -33,6 +41,19 @@ pub(super) enum Passage {
     Stalls,
     /// The instruction is the program's own.
     Faults,
+}
+
+/// Returns the first distinct addresses that fit.
+fn debug_registers(addresses: impl Iterator<Item = u64>) -> DebugRegisters {
+    let mut registers = DebugRegisters::default();
+    for address in addresses {
+        if let Some(register) =
+            registers.iter_mut().find(|register| [0, address].contains(register))
+        {
+            *register = address;
+        }
+    }
+    registers
 }
 
 impl Kernel {
@@ -60,36 +81,50 @@ impl Kernel {
             return false;
         }
 
-        let name = match ended {
-            EndedCall::Start => START.into(),
-            EndedCall::Number(number) => Call { number, ..Call::default() }.name(),
+        let (name, has_waited) = match ended {
+            EndedCall::Start => (START.into(), false),
+            EndedCall::Call { number, has_waited } => {
+                (Call { number, ..Call::default() }.name(), has_waited)
+            }
         };
         let stall = if self.threads.stalls.are_drawn {
-            self.draw_after_call(name)
+            self.draw_after_call(name, has_waited)
         } else {
             let runner = self.runner();
-            self.threads.stalls.listed.pass(runner, |place| matches!(place, Place::Call(call) if *call == name))
+            self.threads
+                .stalls
+                .listed
+                .pass(runner, |place| matches!(place, Place::Call(call) if *call == name))
         };
         stall.map(|stall| self.stall(stall)).is_some()
     }
 
-    fn draw_after_call(&mut self, name: String) -> Option<Stall> {
+    fn draw_after_call(&mut self, name: String, has_waited: bool) -> Option<Stall> {
         self.enter_period();
         let runner = self.runner();
         let is_alone = self.threads.is_alone();
-        let (thread, _, stalls) = self.threads.with_stalls();
+        let (thread, process, stalls) = self.threads.with_stalls();
         stalls.odds.count_call();
 
         let passes = &mut thread.position.passes;
         let pass = passes.of_calls.entry(name.clone()).or_default();
         *pass += 1;
 
-        let is_wanted = stalls.odds.has_call_stalls || !stalls.has_breakpoints || !self.recorder.is_command();
-        if is_alone || !is_wanted {
+        let is_focused =
+            stalls.odds.prefers_managed_code && process.breakpoints.borrow().is_managed();
+        let is_wanted = stalls.odds.has_call_stalls && !is_focused
+            || !stalls.has_breakpoints
+            || !self.recorder.is_command();
+        let length_us = if has_waited && std::mem::take(&mut passes.awaits_handover) {
+            stalls.odds.draw_after_handover(self.clock.now())
+        } else if is_wanted && !is_alone {
+            stalls.odds.draw_after_call(&thread.tracee.call())?
+        } else {
             return None;
-        }
+        };
+
         Some(Stall {
-            length_us: stalls.odds.draw_after_call(&thread.tracee.call())?,
+            length_us,
             thread: Some(runner.number),
             place: Place::Call(name),
             after_calls: passes.first_call,
@@ -122,20 +157,17 @@ impl Kernel {
         thread.position.has_run = true;
 
         let awaited = || stalls.listed.awaited(runner);
-        if !thread.is_calling() && awaited().any(|place| matches!(place, Place::Instruction { .. })) {
+        if !thread.is_calling() && awaited().any(|place| matches!(place, Place::Instruction { .. }))
+        {
             breakpoints.refresh(&thread.tracee, &process.memory.program().executable);
         }
         breakpoints.arm_only(&thread.tracee, awaited());
 
-        let mut addresses = Vec::new();
-        for place in awaited() {
-            if let Place::Generated { address, .. } = place
-                && !addresses.contains(address)
-            {
-                addresses.push(*address);
-            }
-        }
-        thread.position.debug_registers = std::array::from_fn(|index| addresses.get(index).copied().unwrap_or(0));
+        thread.position.debug_registers =
+            debug_registers(awaited().filter_map(|place| match place {
+                Place::Generated { address, .. } => Some(*address),
+                Place::Call(_) | Place::Instruction { .. } => None,
+            }));
     }
 
     fn arm_drawn(&mut self) {
@@ -149,26 +181,30 @@ impl Kernel {
         }
 
         let position = &mut thread.position;
-        if !position.passes.meet(breakpoints.batch, position.calls) || breakpoints.returns.is_empty() {
+        let is_new_batch = position.passes.meet(breakpoints.batch, position.calls);
+        if !is_new_batch || breakpoints.returns.is_empty() || odds.spares(&position.passes.share) {
             return;
         }
 
-        if !std::mem::replace(&mut stalls.has_tried_debug_registers, true) && !thread.tracee.has_debug_registers() {
-            self.recorder.report("this host has no hardware breakpoints, so no thread stalls in generated code");
+        if !std::mem::replace(&mut stalls.has_tried_debug_registers, true)
+            && !thread.tracee.has_debug_registers()
+        {
+            self.recorder.report(
+                "this host has no hardware breakpoints, so no thread stalls in generated code",
+            );
         }
-        position.debug_registers = DebugRegisters::default();
-        for register in 0..position.debug_registers.len() {
-            let address = breakpoints.returns[odds.draw_index(breakpoints.returns.len())];
-            if !position.debug_registers.contains(&address) {
-                position.debug_registers[register] = address;
-            }
-        }
+        let drawn = (0..REGISTER_DRAWS)
+            .map(|_| breakpoints.returns[odds.draw_index(breakpoints.returns.len())]);
+        position.debug_registers = debug_registers(drawn);
+        position.passes.generated_budget =
+            if position.calls < YOUNG_CALLS { YOUNG_BUDGET } else { LATER_BUDGET };
+        position.passes.outermost_frame = 0;
         position.passes.generated_since = position.calls;
         position.passes.of_generated = Default::default();
     }
 
     /// Handles an `int3` that the current thread has executed.
-    pub(super) fn pass_breakpoint(&mut self, address: u64) -> Passage {
+    pub(super) fn pass_breakpoint(&mut self, address: u64, r14: u64) -> Passage {
         let runner = self.runner();
         let (thread, process, stalls) = self.threads.with_stalls();
         if process.breakpoints.borrow().original(address).is_none() {
@@ -178,7 +214,7 @@ impl Kernel {
         thread.position.at_breakpoint = Some(address);
 
         let stall = if stalls.are_drawn {
-            self.draw_at_breakpoint(runner, address)
+            self.draw_at_breakpoint(runner, address, r14)
         } else {
             let breakpoints = process.breakpoints.borrow();
             stalls.listed.pass(runner, |place| breakpoints.is_at(place, address))
@@ -186,8 +222,14 @@ impl Kernel {
         stall.map(|stall| self.stall(stall)).map_or(Passage::GoesOn, |()| Passage::Stalls)
     }
 
-    fn draw_at_breakpoint(&mut self, runner: Runner, address: u64) -> Option<Stall> {
-        let is_alone = self.threads.is_alone();
+    fn draw_at_breakpoint(&mut self, runner: Runner, address: u64, r14: u64) -> Option<Stall> {
+        // The requests to a server wake its threads at any time.
+        let kind = self.threads.process().breakpoints.borrow_mut().drawn_at(address)?.kind();
+        let horizon = self.threads.stalls.odds.horizon(kind, self.clock.now());
+        let is_server = !self.recorder.is_command() && kind != PointKind::Dispatch;
+        let has_effect =
+            is_server || horizon.is_some_and(|uptime| self.threads.has_rival_by(uptime));
+
         let (thread, process, stalls) = self.threads.with_stalls();
         let odds = &mut stalls.odds;
         let mut breakpoints = process.breakpoints.borrow_mut();
@@ -196,14 +238,27 @@ impl Kernel {
         odds.count_passes(1);
 
         let passes = &mut thread.position.passes;
-        let counted = passes.count(address, breakpoint.batch).filter(|_| !is_alone);
+        let counted = passes.count(address, breakpoint.batch).filter(|_| has_effect);
         let stall = counted.and_then(|(after_calls, pass)| {
-            let length_us = match breakpoint.first_stall_us.filter(|_| odds.has_queues) {
-                Some(length_us) => passes.share.take(length_us),
-                None => odds.draw_at_instruction(&mut passes.share, breakpoint.code(), 1.0 / breakpoint.passes as f64)?,
+            let passed = Pass {
+                address,
+                number: pass,
+                weight: breakpoint.weight(),
+                code: breakpoint.code(),
+                kind: Some(kind),
+                goroutine: breakpoint.is_in_goroutine().then_some(r14),
             };
-            breakpoint.first_stall_us.get_or_insert(length_us);
-            Some(Stall { thread: Some(runner.number), place: breakpoint.place(), after_calls, pass, length_us })
+            let Draw { length_us, .. } = odds.draw_at_instruction(&mut passes.share, &passed)?;
+
+            passes.awaits_handover |= kind == PointKind::Dispatch;
+            breakpoint.prolong();
+            Some(Stall {
+                thread: Some(runner.number),
+                place: breakpoint.place(),
+                after_calls,
+                pass,
+                length_us,
+            })
         });
 
         breakpoints.retire_if_spent(&thread.tracee, address);
@@ -237,14 +292,29 @@ impl Kernel {
         let passes = &mut position.passes;
         passes.of_generated[register] += 1;
         odds.count_passes(1);
-        if passes.of_generated.iter().sum::<u64>() == MAX_GENERATED_PASSES {
+
+        // An interpreter returns to the same address from every method, so each pass is a new place. Those deep in the stack are
+        // mostly the runtime's, as it loads and links classes.
+        let stack = thread.tracee.call().stack;
+        passes.outermost_frame = passes.outermost_frame.max(stack);
+        let is_shallow = passes.outermost_frame - stack < SHALLOW_BYTES;
+        let weight = if is_shallow { 1.0 } else { DEEP_WEIGHT };
+
+        passes.generated_budget =
+            passes.generated_budget.saturating_sub(if is_shallow { SHALLOW_COST } else { 1 });
+        if passes.generated_budget == 0 {
             position.debug_registers = DebugRegisters::default();
         }
 
-        // An interpreter returns to the same address from every method, so each pass is a new place.
-        let length_us = odds.draw_at_instruction(&mut passes.share, GENERATED_CODE, 1.0)?;
-        let doublings = odds.draw_index(MAX_STEP_DOUBLINGS + 1);
-        let steps = odds.draw_index(1 << doublings) as u64;
+        let passed = Pass {
+            address,
+            number: passes.of_generated[register],
+            weight,
+            code: GENERATED_CODE,
+            kind: None,
+            goroutine: None,
+        };
+        let Draw { length_us, steps } = odds.draw_at_instruction(&mut passes.share, &passed)?;
         odds.count_passes(steps);
 
         Some(Stall {

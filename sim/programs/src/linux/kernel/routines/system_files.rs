@@ -156,7 +156,8 @@ impl Kernel {
             "/proc/self" => Some(SystemFile::Link(self.threads.process_id().to_string())),
             "/proc/stat" => {
                 let count = self.threads.cores();
-                let cores: String = (0..count).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")).collect();
+                let cores: String =
+                    (0..count).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")).collect();
                 let boot =
                     self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME))
                         / SECOND_NS;

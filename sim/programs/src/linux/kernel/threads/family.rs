@@ -19,8 +19,12 @@ const CALLS_PER_PROCESS: u64 = 500;
 impl Threads {
     pub(crate) fn add_first_process(&mut self, tracee: Tracee) {
         let id = self.first_id;
-        let thread =
-            Thread::new(tracee, id, ThreadAttributes::new(self.all_cores()), self.choices.of_thread(0));
+        let thread = Thread::new(
+            tracee,
+            id,
+            ThreadAttributes::new(self.all_cores()),
+            self.choices.of_thread(0),
+        );
         self.processes.insert(id, Process::first(id - 1));
         self.threads.insert(id, thread);
     }
@@ -62,6 +66,7 @@ impl Threads {
         }
 
         self.stalls.odds.count_thread();
+        self.thread().position.passes.share.parent_epoch = self.stalls.odds.epoch;
 
         let attributes = self.thread().attributes.clone();
         let thread =

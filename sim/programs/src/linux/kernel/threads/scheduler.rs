@@ -18,7 +18,7 @@ use std::rc::Rc;
 use super::{
     stalls::passes::EndedCall,
     table::Threads,
-    thread::{FutexKey, Progress, State, Wait, YIELDED},
+    thread::{FutexKey, Progress, State, Thread, Wait, YIELDED},
 };
 use crate::linux::{
     abi::Id,
@@ -55,8 +55,7 @@ impl Threads {
 
     /// Makes the runnable thread with the highest priority the current one. Returns false if all threads wait.
     pub(crate) fn schedule(&mut self) -> bool {
-        let runnable =
-            self.threads.iter().filter(|(_, thread)| thread.is_runnable());
+        let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
         let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
             self.busy_calls = 0;
             return false;
@@ -64,6 +63,15 @@ impl Threads {
 
         self.current = *id;
         true
+    }
+
+    /// Returns whether a thread other than the current one is runnable, or will be by some uptime.
+    pub(crate) fn has_rival_by(&self, uptime: u64) -> bool {
+        let is_due = |thread: &Thread| {
+            thread.is_runnable()
+                || thread.progress.deadline.is_some_and(|deadline| deadline <= uptime)
+        };
+        self.threads.iter().any(|(id, thread)| *id != self.current && is_due(thread))
     }
 
     /// Lets every other runnable thread go first.
@@ -135,8 +143,10 @@ impl Threads {
         let is_idle = is_poll && thread.progress.parked.is_none();
         thread.idle_calls = if is_idle { thread.idle_calls + 1 } else { 0 };
 
+        let number = thread.tracee.call().number;
+        thread.position.ended_call =
+            Some(EndedCall::Call { number, has_waited: thread.is_waiting() });
         thread.leave_call();
-        thread.position.ended_call = Some(EndedCall::Number(thread.tracee.call().number));
         thread.tracee.set_result(result);
         self.release_held(id);
     }
@@ -197,7 +207,8 @@ impl Threads {
 
         // Finding a spin is slow, so each further one in a row sleeps twice as long. It most likely waits for a stalled thread.
         let spins = thread.spins;
-        let stalled = self.threads.values().filter(|other| other.state == State::Parked(Wait::Stalled));
+        let stalled =
+            self.threads.values().filter(|other| other.state == State::Parked(Wait::Stalled));
         let first_end = stalled.filter_map(|other| other.progress.deadline).min().unwrap_or(0);
         self.delay(clock, (TIMER_SLACK_NS << spins) + first_end.saturating_sub(clock.now()));
         spins

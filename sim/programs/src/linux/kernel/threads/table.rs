@@ -4,12 +4,20 @@ use std::collections::BTreeMap;
 
 use nix::errno::Errno;
 
-use super::{choices::Choices, process::Process, stalls::{odds::Odds, source::Stalls}, thread::Thread};
-use crate::{linux::{
-    abi::{Id, Selection},
-    kernel::{fs::namespace::FileKey, memory::address_space::Backing},
-    platform::Tracee,
-}, supervision::Launch};
+use super::{
+    choices::Choices,
+    process::Process,
+    stalls::{odds::Odds, source::Stalls},
+    thread::Thread,
+};
+use crate::{
+    linux::{
+        abi::{Id, Selection},
+        kernel::{fs::namespace::FileKey, memory::address_space::Backing},
+        platform::Tracee,
+    },
+    supervision::Launch,
+};
 
 /// Dropping it ends them all.
 pub(crate) struct Threads {
@@ -118,7 +126,9 @@ impl Threads {
     pub(crate) fn shares_memory(&self) -> bool {
         let process = self.process_id();
         let has_mappings = self.processes[&process].memory.backings().next().is_some();
-        self.threads.iter().any(|(id, other)| *id != self.current && (has_mappings || other.process == process))
+        self.threads
+            .iter()
+            .any(|(id, other)| *id != self.current && (has_mappings || other.process == process))
     }
 
     /// Returns whether the current thread has ended in its turn.

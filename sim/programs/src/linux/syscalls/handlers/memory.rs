@@ -79,7 +79,12 @@ fn release_code(kernel: &mut Kernel, start: UserPtr, length: u64) {
 }
 
 /// Handles only memory that becomes both writable and executable. The program may change or copy its code there.
-pub(crate) fn mprotect(kernel: &mut Kernel, start: UserPtr, length: u64, _access: ProtFlags) -> Outcome {
+pub(crate) fn mprotect(
+    kernel: &mut Kernel,
+    start: UserPtr,
+    length: u64,
+    _access: ProtFlags,
+) -> Outcome {
     let (thread, process) = kernel.threads.thread_and_process();
     process.breakpoints.borrow_mut().abandon(&thread.tracee, pages(start.address(), length));
     Ok(Reply::Pass)

@@ -1,11 +1,15 @@
 //! The breakpoints in the memory of a process. A fork copies them with that memory.
 
-use std::{collections::BTreeMap, ops::Range, rc::Rc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    rc::Rc,
+};
 
-use super::odds::Odds;
+use super::odds::{Odds, SMALL_GROUP};
 use crate::{
     linux::{
-        code::{Group, Point, is_runtime_library},
+        code::{Group, Point, PointKind, is_runtime_library},
         platform::{INT3, Module, Patch, Tracee},
     },
     supervision::stall::Place,
@@ -13,10 +17,13 @@ use crate::{
 
 /// A group that is armed entirely is small, so its breakpoints may last this many times as long.
 const SMALL_GROUP_FACTOR: u64 = 8;
+const DISPATCH_LIMIT: u64 = 32;
+const MIN_LIMIT_AFTER_STALL: u64 = 4;
 /// The distance, in points, within which a spent breakpoint moves. The code around it is known to run.
 const NEIGHBORHOOD: usize = 48;
-/// Each epoch arms this fraction of a seed's number of points afresh.
-const FRESH_DIVISOR: usize = 32;
+/// The number of spent breakpoints that an epoch replaces, and that of the fresh ones which it adds to a group.
+const SUCCESSORS_PER_EPOCH: usize = 128;
+const FRESH_PER_EPOCH: usize = 8;
 const MAX_BREAKPOINTS: usize = 1 << 16;
 /// The number of addresses in generated code that a process remembers.
 const MAX_RETURNS: usize = 512;
@@ -34,6 +41,10 @@ impl Sample {
         self.module.analysis.points(self.group)
     }
 
+    fn is_runtime(&self) -> bool {
+        self.group.is_runtime || is_runtime_library(&self.module.name)
+    }
+
     fn address(&self) -> u64 {
         self.module.bias.wrapping_add(self.points()[self.index].offset())
     }
@@ -47,19 +58,38 @@ pub(crate) struct Breakpoint {
     /// The number of passes by all threads, and that at which it is spent.
     pub(crate) passes: u64,
     limit: u64,
-    /// The length of its first stall, in microseconds.
-    pub(crate) first_stall_us: Option<u64>,
 }
 
 impl Breakpoint {
-    pub(crate) fn place(&self) -> Place {
-        let Sample { module, index, .. } = &self.sample;
-        Place::Instruction { module: module.name.clone(), offset: self.sample.points()[*index].offset() }
+    pub(crate) fn kind(&self) -> PointKind {
+        self.sample.group.kind
     }
 
-    /// Returns a key that the points of one module share, unless only some are the runtime's.
+    /// Returns how much its latest pass counts. An interpreter passes the same points in all code, so there each pass is a new place.
+    pub(crate) fn weight(&self) -> f64 {
+        if self.kind() == PointKind::Dispatch { 1.0 } else { 1.0 / self.passes as f64 }
+    }
+
+    pub(crate) fn is_in_goroutine(&self) -> bool {
+        self.sample.module.analysis.is_go && !self.sample.group.is_runtime
+    }
+
+    /// Keeps it for the threads that follow one which has stalled there.
+    pub(crate) fn prolong(&mut self) {
+        self.limit = self.limit.max(MIN_LIMIT_AFTER_STALL);
+    }
+
+    pub(crate) fn place(&self) -> Place {
+        let Sample { module, index, .. } = &self.sample;
+        Place::Instruction {
+            module: module.name.clone(),
+            offset: self.sample.points()[*index].offset(),
+        }
+    }
+
+    /// Returns a key that the points of one group of one module share.
     pub(crate) fn code(&self) -> u64 {
-        self.sample.module.addresses.start + u64::from(self.sample.group.is_runtime)
+        self.sample.module.addresses.start + self.sample.group.index() as u64
     }
 }
 
@@ -97,7 +127,8 @@ impl Breakpoints {
 
     /// Restores the modules of which a mapping is about to change.
     pub(crate) fn release(&mut self, tracee: &Tracee, addresses: &Range<u64>) {
-        let released: Vec<_> = self.modules.extract_if(.., |module| overlap(&module.addresses, addresses)).collect();
+        let released: Vec<_> =
+            self.modules.extract_if(.., |module| overlap(&module.addresses, addresses)).collect();
         for module in released {
             self.disarm(tracee, |address| module.addresses.contains(&address));
             self.spent.retain(|sample| sample.module != module);
@@ -119,7 +150,12 @@ impl Breakpoints {
     }
 
     /// Reads the mappings of the process, and returns the modules that are new.
-    fn read_code(&mut self, tracee: &Tracee, executable: &str, has_runtime: bool) -> Vec<Rc<Module>> {
+    fn read_code(
+        &mut self,
+        tracee: &Tracee,
+        executable: &str,
+        has_runtime: bool,
+    ) -> Vec<Rc<Module>> {
         let map = tracee.code_map(executable, has_runtime);
         self.generated = map.generated;
         self.is_current = true;
@@ -138,7 +174,8 @@ impl Breakpoints {
         let Place::Instruction { module: name, offset } = place else { return None };
         self.modules.iter().filter(|module| module.name == *name).find_map(|module| {
             let address = module.bias.wrapping_add(*offset);
-            let point = module.analysis.find(*offset).filter(|_| module.addresses.contains(&address))?;
+            let point =
+                module.analysis.find(*offset).filter(|_| module.addresses.contains(&address))?;
             Some((address, point.first_byte))
         })
     }
@@ -184,7 +221,8 @@ impl Breakpoints {
         let originals = || self.originals.iter().map(|(address, byte)| (*address, *byte));
         tracee.patch(originals().map(|(address, to)| Patch { address, from: INT3, to }).collect());
         let result = operation();
-        tracee.patch(originals().map(|(address, from)| Patch { address, from, to: INT3 }).collect());
+        tracee
+            .patch(originals().map(|(address, from)| Patch { address, from, to: INT3 }).collect());
         result
     }
 }
@@ -199,7 +237,11 @@ impl Breakpoints {
     }
 
     /// Arms exactly these places.
-    pub(crate) fn arm_only<'a>(&mut self, tracee: &Tracee, places: impl Iterator<Item = &'a Place>) {
+    pub(crate) fn arm_only<'a>(
+        &mut self,
+        tracee: &Tracee,
+        places: impl Iterator<Item = &'a Place>,
+    ) {
         let wanted: BTreeMap<_, _> = places.filter_map(|place| self.locate(place)).collect();
         self.disarm(tracee, |address| !wanted.contains_key(&address));
         self.arm(tracee, wanted);
@@ -217,43 +259,82 @@ impl Breakpoints {
 
         let mut samples = Vec::new();
         if is_new_epoch {
-            for spent in std::mem::take(&mut self.spent) {
+            samples
+                .extend(self.spent.extract_if(.., |spent| spent.group.kind == PointKind::Dispatch));
+            for _ in 0..SUCCESSORS_PER_EPOCH.min(self.spent.len()) {
+                let spent = self.spent.swap_remove(odds.draw_index(self.spent.len()));
                 samples.push(self.successor(spent, odds));
             }
             for module in &self.modules {
-                draw_samples(module, odds.points / FRESH_DIVISOR, odds, &mut samples);
+                draw_samples(module, FRESH_PER_EPOCH, odds, &mut samples);
             }
         }
 
-        // Generated code grows without a call that stops, so each epoch reads the mappings too.
-        for module in self.read_code(tracee, executable, odds.has_runtime) {
-            draw_samples(&module, odds.points, odds, &mut samples);
+        // Generated code may appear without a call that stops.
+        if !self.is_current || !self.generated.is_empty() || self.epoch.is_power_of_two() {
+            for module in self.read_code(tracee, executable, odds.has_runtime) {
+                draw_samples(&module, usize::MAX, odds, &mut samples);
+            }
         }
-        self.arm_batch(tracee, samples, odds);
+
+        if odds.prefers_managed_code && self.is_managed() {
+            samples.retain(|sample| sample.group.kind == PointKind::Dispatch);
+            self.keep_only_dispatches(tracee);
+        }
+        if is_new_epoch || !samples.is_empty() {
+            self.arm_batch(tracee, samples, odds);
+        }
+    }
+
+    /// Returns whether the process has an interpreter or generated code.
+    pub(crate) fn is_managed(&self) -> bool {
+        let dispatches = Group { is_runtime: false, kind: PointKind::Dispatch };
+        !self.generated.is_empty()
+            || self.modules.iter().any(|module| !module.analysis.points(dispatches).is_empty())
+    }
+
+    fn keep_only_dispatches(&mut self, tracee: &Tracee) {
+        let others =
+            self.drawn.iter().filter(|(_, breakpoint)| breakpoint.kind() != PointKind::Dispatch);
+        let others: BTreeSet<_> = others.map(|(address, _)| *address).collect();
+        self.disarm(tracee, |address| others.contains(&address));
     }
 
     /// Returns a point near a spent one, or else that itself.
     fn successor(&self, spent: Sample, odds: &mut Odds) -> Sample {
         let index = (spent.index + odds.draw_index(2 * NEIGHBORHOOD)).checked_sub(NEIGHBORHOOD);
-        let index = index.filter(|index| *index < spent.points().len() && spent.points().len() > odds.points);
+        let index = index
+            .filter(|index| *index < spent.points().len() && spent.points().len() > SMALL_GROUP);
         let neighbor = index.map(|index| Sample { index, ..spent.clone() });
         neighbor.filter(|neighbor| !self.drawn.contains_key(&neighbor.address())).unwrap_or(spent)
     }
 
-    fn arm_batch(&mut self, tracee: &Tracee, samples: Vec<Sample>, odds: &mut Odds) {
+    fn arm_batch(&mut self, tracee: &Tracee, mut samples: Vec<Sample>, odds: &mut Odds) {
         self.batch += 1;
+        samples.sort_by_cached_key(Sample::address);
 
         let mut instructions = Vec::new();
         for sample in samples {
             let address = sample.address();
-            if self.drawn.len() == MAX_BREAKPOINTS || self.drawn.contains_key(&address) || !sample.module.addresses.contains(&address) {
+            if self.drawn.len() == MAX_BREAKPOINTS
+                || self.drawn.contains_key(&address)
+                || !sample.module.addresses.contains(&address)
+            {
                 continue;
             }
 
-            let factor = if sample.points().len() <= odds.points { SMALL_GROUP_FACTOR } else { 1 };
-            let limit = factor * odds.draw_pass_limit();
+            let factor = if sample.points().len() <= SMALL_GROUP && !sample.is_runtime() {
+                SMALL_GROUP_FACTOR
+            } else {
+                1
+            };
+            let limit = if sample.group.kind == PointKind::Dispatch {
+                DISPATCH_LIMIT
+            } else {
+                factor * odds.draw_pass_limit()
+            };
             instructions.push((address, sample.points()[sample.index].first_byte));
-            self.drawn.insert(address, Breakpoint { sample, batch: self.batch, passes: 0, limit, first_stall_us: None });
+            self.drawn.insert(address, Breakpoint { sample, batch: self.batch, passes: 0, limit });
         }
         self.arm(tracee, instructions);
     }
@@ -264,7 +345,9 @@ impl Breakpoints {
 
     /// Removes a breakpoint that has had all its passes.
     pub(crate) fn retire_if_spent(&mut self, tracee: &Tracee, address: u64) {
-        let mut spent = self.drawn.extract_if(address..=address, |_, breakpoint| breakpoint.passes >= breakpoint.limit);
+        let mut spent = self
+            .drawn
+            .extract_if(address..=address, |_, breakpoint| breakpoint.passes >= breakpoint.limit);
         if let Some((_, breakpoint)) = spent.next()
             && let Some(to) = self.originals.remove(&address)
         {
@@ -284,19 +367,17 @@ impl Breakpoints {
     }
 }
 
-/// Adds up to `count` points of each group of a module.
-fn draw_samples(module: &Rc<Module>, count: usize, odds: &mut Odds, samples: &mut Vec<Sample>) {
-    for group in Group::ALL {
-        if !odds.has_runtime && (group.is_runtime || is_runtime_library(&module.name)) {
-            continue;
-        }
-
-        let size = module.analysis.points(group).len();
+/// Adds the seed's share of each group of a module, but at most `max_count` points.
+fn draw_samples(module: &Rc<Module>, max_count: usize, odds: &mut Odds, samples: &mut Vec<Sample>) {
+    for group in Group::all() {
         let sample = |index| Sample { module: module.clone(), group, index };
-        if size <= count {
-            samples.extend((0..size).map(sample));
-        } else {
-            samples.extend((0..count).map(|_| sample(odds.draw_index(size))));
+        let size = module.analysis.points(group).len();
+        let count = odds.sample_size(size, sample(0).is_runtime()).min(max_count);
+
+        // One point of each of `count` equal parts.
+        for part in 0..count {
+            let indices = part * size / count..(part + 1) * size / count;
+            samples.push(sample(indices.start + odds.draw_index(indices.len())));
         }
     }
 }

@@ -49,7 +49,11 @@ impl ListedStalls {
     }
 
     /// Counts a thread's pass of a place, and returns the stall that is due there, if any.
-    pub(crate) fn pass(&mut self, runner: Runner, is_here: impl Fn(&Place) -> bool) -> Option<Stall> {
+    pub(crate) fn pass(
+        &mut self,
+        runner: Runner,
+        is_here: impl Fn(&Place) -> bool,
+    ) -> Option<Stall> {
         let mut due = None;
         for entry in &mut self.0 {
             if entry.awaits(runner) && is_here(&entry.stall.place) {

@@ -4,11 +4,14 @@
 //! in a module stalls it with a chance in proportion to 1/n. A point that has been passed k times before counts as 1/(k + 1) of a new
 //! one. That spreads the stalls over places and not over time, and a hundred equal threads get few more than one.
 //!
+//! In some seeds the threads march in *formation*: each stalls where the first to get there has. Equal threads then stay abreast, so that
+//! they are in a window together. In those seeds and some others, a thread that starts others does not stall.
+//!
 //! The counts start again in each *epoch*, which begins with a new thread or after many calls. Spent breakpoints are then replaced.
 
 use std::collections::BTreeMap;
 
-use crate::linux::{abi::Call, kernel::threads::choices::Choices};
+use crate::linux::{abi::Call, code::PointKind, kernel::threads::choices::Choices};
 
 /// The chance of a stall after a call is one in this many at the first passes of its instruction, and never below one in the second number.
 const MIN_CALL_ODDS: u64 = 24;
@@ -24,37 +27,80 @@ const DOUBLINGS: u64 = 9;
 /// The total of a thread's stalls at instructions in one epoch, beyond which they are the shortest. Tests have timeouts.
 const STALLED_US_PER_EPOCH: u64 = 150_000;
 
-/// The fewest points that a seed arms in one group of a module. It may double that three times.
-const MIN_POINTS: u64 = 256;
+/// A group with at most this many points is armed entirely.
+pub(super) const SMALL_GROUP: usize = 512;
+/// A seed arms a sixteenth of a larger group, and may double that three times. The cost is in the pages, of which a huge one has many.
+const MIN_SHARE_DIVISOR: usize = 16;
+const MAX_LARGE_GROUP: usize = 50_000;
+const MIN_POINTS_OF_HUGE_GROUP: usize = 384;
+/// The runtime's code gets this fraction of that.
+const RUNTIME_DIVISOR: usize = 8;
 /// The maximum number of doublings of the passes after which a breakpoint is spent.
-const MAX_LIMIT_DOUBLINGS: u32 = 6;
+const MAX_LIMIT_DOUBLINGS: u32 = 5;
 
 /// A new thread begins an epoch while the passes of breakpoints are below this number, plus one for every few calls.
-const FREE_PASSES: u64 = 4_000;
+const FREE_PASSES: u64 = 10_000;
 const CALLS_PER_PASS: u64 = 4;
 /// An epoch ends after this many calls, but not before it has had several for each pass of a breakpoint. That bounds their cost.
 const CALLS_PER_EPOCH: u64 = 2_000;
 const EPOCH_CALLS_PER_PASS: u64 = 10;
 
+/// An interpreter's lock changes hands once a waiter has timed out, in CPython after 5 ms.
+const DISPATCH_STALL_US: u64 = 8_000;
+const HANDOVER_DOUBLINGS: u64 = 4;
+/// The first operations of an interpreted thread are its library's, and must not take all the stalls.
+const DISPATCH_HEAD_START: f64 = 40.0;
+/// The number of steps after a return to generated code is below a power of two, up to this one.
+const MAX_STEP_DOUBLINGS: u64 = 8;
+const MAX_FORMATION_ENTRIES: usize = 1 << 16;
+
+/// A thread's pass of a breakpoint.
+pub(crate) struct Pass {
+    pub(crate) address: u64,
+    /// The number of the pass for this thread.
+    pub(crate) number: u64,
+    /// How much it counts, which is one for a new place.
+    pub(crate) weight: f64,
+    /// The key of its group and its module, and its kind. A return to generated code has none.
+    pub(crate) code: u64,
+    pub(crate) kind: Option<PointKind>,
+    /// The task that the thread runs, which counts as a thread of its own.
+    pub(crate) goroutine: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Draw {
+    pub(crate) length_us: u64,
+    /// In generated code, the number of instructions that come first.
+    pub(crate) steps: u64,
+}
+
 /// What one thread has had in the present epoch.
 #[derive(Default)]
 pub(crate) struct Share {
     epoch: u64,
-    /// The number of new points that it has passed, by the key of their code.
-    novelty: BTreeMap<u64, f64>,
+    /// The number of new points that it has passed, by the key of their code and by goroutine.
+    novelty: BTreeMap<(u64, Option<u64>), f64>,
     stalled_us: u64,
+    /// The latest epoch in which it has started a thread.
+    pub(crate) parent_epoch: u64,
 }
 
 pub(crate) struct Odds {
     choices: Choices,
     /// The factor of the chance of a stall.
     rate: f64,
-    /// The number of points that it arms in one group of a module.
-    pub(crate) points: usize,
+    /// The number of doublings of the points that it arms.
+    density: u64,
     /// Whether it arms the runtime's code too.
     pub(crate) has_runtime: bool,
-    /// Whether a point that has stalled one thread stalls all that follow, so that several are in one window.
-    pub(crate) has_queues: bool,
+    /// Whether a process with an interpreter or with generated code stalls only there. Its other code is a runtime's.
+    pub(crate) prefers_managed_code: bool,
+    spares_parents: bool,
+    /// The uptime until which no thread stalls in an interpreter, so that they overtake one that has handed its lock over.
+    quiet_until: u64,
+    /// In a formation, what the first thread has drawn, by the address and the number of its pass.
+    formation: Option<BTreeMap<[u64; 2], Option<Draw>>>,
     /// Whether a command's threads also stall after calls. A server's always do.
     pub(crate) has_call_stalls: bool,
 
@@ -74,11 +120,15 @@ struct Cost {
 impl Odds {
     pub(crate) fn new(seed: u64) -> Self {
         let mut choices = Choices::new(!seed);
+        let order = choices.draw_below(4);
         Self {
             rate: 0.5 * f64::from(1 << choices.draw_below(4)),
-            points: (MIN_POINTS << choices.draw_below(4)) as usize,
-            has_runtime: choices.draw_below(4) == 0,
-            has_queues: choices.draw_below(4) == 0,
+            density: choices.draw_below(4),
+            has_runtime: choices.draw_below(6) == 0,
+            prefers_managed_code: choices.draw_below(4) != 0,
+            spares_parents: order < 2,
+            quiet_until: 0,
+            formation: (order == 0).then(BTreeMap::new),
             has_call_stalls: choices.draw_below(2) == 0,
             choices,
             call_passes: BTreeMap::new(),
@@ -90,6 +140,20 @@ impl Odds {
 
     pub(crate) fn draw_index(&mut self, count: usize) -> usize {
         self.choices.draw_below(count as u64) as usize
+    }
+
+    /// Returns the number of points that it arms in a group of this size.
+    pub(super) fn sample_size(&self, points: usize, is_runtime: bool) -> usize {
+        let least = if points > MAX_LARGE_GROUP {
+            MIN_POINTS_OF_HUGE_GROUP
+        } else {
+            points / MIN_SHARE_DIVISOR
+        };
+        let size = (least << self.density).max(SMALL_GROUP).min(points);
+        if !is_runtime {
+            return size;
+        }
+        if self.has_runtime { (size / RUNTIME_DIVISOR).max(points.min(SMALL_GROUP / 2)) } else { 0 }
     }
 
     fn begin_epoch(&mut self) {
@@ -106,7 +170,9 @@ impl Odds {
     pub(crate) fn count_call(&mut self) {
         self.total.calls += 1;
         let passes = self.total.passes - self.before_epoch.passes;
-        if self.total.calls - self.before_epoch.calls >= CALLS_PER_EPOCH.max(passes * EPOCH_CALLS_PER_PASS) {
+        if self.total.calls - self.before_epoch.calls
+            >= CALLS_PER_EPOCH.max(passes * EPOCH_CALLS_PER_PASS)
+        {
             self.begin_epoch();
         }
     }
@@ -136,27 +202,81 @@ impl Odds {
         1 << self.choices.draw_below(u64::MAX).trailing_zeros().min(MAX_LIMIT_DOUBLINGS)
     }
 
-    /// Draws the length of a stall at an instruction, if there is one. `code` is the key of its module, and `weight` is one for a new point.
-    pub(crate) fn draw_at_instruction(&mut self, share: &mut Share, code: u64, weight: f64) -> Option<u64> {
+    /// Draws the length of a stall that keeps a thread behind the others, which it has let take an interpreter's lock.
+    pub(crate) fn draw_after_handover(&mut self, now: u64) -> u64 {
+        let length_us = DISPATCH_STALL_US << (1 + self.choices.draw_below(HANDOVER_DOUBLINGS));
+        if self.choices.draw_below(3) > 0 {
+            self.quiet_until = now + length_us * 1_000;
+        }
+        length_us
+    }
+
+    /// Returns whether a thread gets no stall at an instruction in this epoch.
+    pub(crate) fn spares(&self, share: &Share) -> bool {
+        self.spares_parents && share.parent_epoch == self.epoch
+    }
+
+    /// Returns the uptime by which another thread must be able to run, so that a stall at a point of this kind has an effect.
+    pub(crate) fn horizon(&self, kind: PointKind, now: u64) -> Option<u64> {
+        match kind {
+            PointKind::Dispatch => {
+                (now >= self.quiet_until).then_some(now + DISPATCH_STALL_US * 1_000)
+            }
+            PointKind::Plain | PointKind::Atomic => Some(now + (MIN_STALL_US << DOUBLINGS) * 1_000),
+        }
+    }
+
+    /// Draws a stall at an instruction, if there is one.
+    pub(crate) fn draw_at_instruction(&mut self, share: &mut Share, pass: &Pass) -> Option<Draw> {
+        if share.epoch != self.epoch {
+            *share =
+                Share { epoch: self.epoch, parent_epoch: share.parent_epoch, ..Share::default() };
+        }
+        let is_thread = pass.goroutine.is_none();
+        if is_thread && self.spares(share) {
+            return None;
+        }
+
+        let key = [pass.address, pass.number];
+        let own = self.draw_for_pass(share, pass);
+        let draw = match &mut self.formation {
+            Some(formation) if is_thread && formation.len() < MAX_FORMATION_ENTRIES => {
+                *formation.entry(key).or_insert(own)
+            }
+            _ => own,
+        }?;
+
+        let length_us = draw
+            .length_us
+            .min(STALLED_US_PER_EPOCH.saturating_sub(share.stalled_us))
+            .max(MIN_STALL_US);
+        share.stalled_us += length_us;
+        Some(Draw { length_us, ..draw })
+    }
+
+    fn draw_for_pass(&mut self, share: &mut Share, pass: &Pass) -> Option<Draw> {
         const RESOLUTION: u64 = 1 << 32;
 
-        if share.epoch != self.epoch {
-            *share = Share { epoch: self.epoch, ..Share::default() };
+        let is_dispatch = pass.kind == Some(PointKind::Dispatch);
+        let novelty = share.novelty.entry((pass.code, pass.goroutine)).or_insert(if is_dispatch {
+            DISPATCH_HEAD_START
+        } else {
+            0.0
+        });
+        let chance = self.rate * pass.weight / (*novelty + 2.0 * self.rate);
+        *novelty += pass.weight;
+        if self.choices.draw_below(RESOLUTION) as f64 >= chance * RESOLUTION as f64 {
+            return None;
         }
-        let novelty = share.novelty.entry(code).or_default();
-        let chance = self.rate * weight / (*novelty + 2.0 * self.rate);
-        *novelty += weight;
 
-        let is_drawn = (self.choices.draw_below(RESOLUTION) as f64) < chance * RESOLUTION as f64;
-        is_drawn.then(|| share.take(MIN_STALL_US << self.choices.draw_below(DOUBLINGS + 1)))
-    }
-}
-
-impl Share {
-    /// Returns the part of a stall that the thread can still have.
-    pub(crate) fn take(&mut self, length_us: u64) -> u64 {
-        let length_us = length_us.min(STALLED_US_PER_EPOCH.saturating_sub(self.stalled_us)).max(MIN_STALL_US);
-        self.stalled_us += length_us;
-        length_us
+        let step_bound = 1 << self.choices.draw_below(MAX_STEP_DOUBLINGS + 1);
+        Some(Draw {
+            length_us: if is_dispatch {
+                DISPATCH_STALL_US
+            } else {
+                MIN_STALL_US << self.choices.draw_below(DOUBLINGS + 1)
+            },
+            steps: self.choices.draw_below(step_bound),
+        })
     }
 }

@@ -10,7 +10,10 @@ use crate::linux::platform::DebugRegisters;
 pub(crate) enum EndedCall {
     /// It is new.
     Start,
-    Number(u64),
+    Call {
+        number: u64,
+        has_waited: bool,
+    },
 }
 
 /// The part that lasts as long as its thread.
@@ -65,6 +68,11 @@ pub(crate) struct Passes {
     /// The number of its calls when its debug registers were set, and the count for each.
     pub(crate) generated_since: u64,
     pub(crate) of_generated: [u64; 4],
+    /// The cost of the passes that they have left, and the highest stack pointer among those so far.
+    pub(crate) generated_budget: u64,
+    pub(crate) outermost_frame: u64,
+    /// Whether it has stalled in an interpreter, and has yet to wait for the lock that it then hands over.
+    pub(crate) awaits_handover: bool,
     pub(crate) share: Share,
 }
 
@@ -84,7 +92,8 @@ impl Passes {
 
     /// Counts the pass of a breakpoint. Returns the call from which the count is complete, and that count, unless there is no such call yet.
     pub(crate) fn count(&mut self, address: u64, batch: u64) -> Option<(u64, u64)> {
-        let (_, after_calls) = self.batches.get(self.batches.partition_point(|(met, _)| *met < batch))?;
+        let (_, after_calls) =
+            self.batches.get(self.batches.partition_point(|(met, _)| *met < batch))?;
         let (counted_batch, passes) = self.of_breakpoints.entry(address).or_insert((batch, 0));
         if *counted_batch != batch {
             *counted_batch = batch;
