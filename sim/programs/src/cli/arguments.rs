@@ -174,7 +174,7 @@ pub(super) struct Exec {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) shrink_time: Option<Duration>,
     /// Run the seed and the stalls that a search has saved in this file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "time"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "time", "no_breakpoints"])]
     pub(super) stalls: Option<PathBuf>,
     /// Keep breakpoints out of the program's code. Threads then stall only after system calls.
     #[arg(long)]

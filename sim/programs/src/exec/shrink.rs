@@ -24,7 +24,7 @@ const LENGTHS_US: [u64; 4] = [256_000, 64_000, 16_000, 4_000];
 const OTHER_SEEDS: u64 = 2;
 /// The number of stalls that a report describes, and that of switches if there is none.
 const MAX_DESCRIBED_STALLS: usize = 6;
-const MAX_DESCRIBED_SWITCHES: usize = 5;
+const MAX_DESCRIBED_SWITCHES: usize = 10;
 
 /// A failure, with the stalls that it needs.
 pub(crate) struct Race {
@@ -195,7 +195,7 @@ fn unbound(mut stalls: Vec<Stall>) -> Vec<Stall> {
     stalls
 }
 
-/// Lists each stall with what has run meanwhile, or else the last switches.
+/// Lists each stall with what has run meanwhile, or else the last switch away from each thread.
 pub(crate) fn describe(run: Run) -> Vec<String> {
     let mut stalls: Vec<(u32, Vec<String>)> = Vec::new();
     let mut switches = Vec::new();
@@ -210,11 +210,15 @@ pub(crate) fn describe(run: Run) -> Vec<String> {
                     lines.push(format!("     {}", note.text));
                 }
             }
-            NoteKind::Switch => switches.push(format!("  {}", note.text)),
+            NoteKind::Switch(thread) => {
+                switches.retain(|(overtaken, _)| *overtaken != thread);
+                switches.push((thread, format!("  {}", note.text)));
+            }
         }
     }
 
-    let mut lines = switches.split_off(switches.len().saturating_sub(MAX_DESCRIBED_SWITCHES));
+    let older = switches.len().saturating_sub(MAX_DESCRIBED_SWITCHES);
+    let mut lines: Vec<_> = switches.into_iter().skip(older).map(|(_, line)| line).collect();
     let earlier = stalls.len().saturating_sub(MAX_DESCRIBED_STALLS);
     lines.extend((earlier > 0).then(|| format!("  (the last {MAX_DESCRIBED_STALLS} follow)")));
     lines.extend(stalls.into_iter().skip(earlier).flat_map(|(_, lines)| lines));

@@ -13,6 +13,7 @@ use harness::low_level::text::quoted;
 /// The name of the call from which a new thread returns.
 pub(crate) const START: &str = "start";
 
+const MAX_SHOWN_CHARS: usize = 160;
 const MAX_PASS: u64 = 1_000_000;
 const MAX_STEPS: u64 = 10_000;
 const MAX_LENGTH_US: u64 = 3_600_000_000;
@@ -61,8 +62,8 @@ pub(crate) enum NoteKind {
     Stall(u32),
     /// Another thread has run during the latest stall of this one.
     Meanwhile(u32),
-    /// Without any stall, one thread has run before another that was runnable.
-    Switch,
+    /// Without any stall, another thread has run before this one, which was runnable.
+    Switch(u32),
 }
 
 impl fmt::Display for Stall {
@@ -133,7 +134,8 @@ impl FromStr for Stall {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let invalid = |cause: &str| format!("the stall {} is invalid: {cause}", quoted(line));
+        let shown: String = line.chars().take(MAX_SHOWN_CHARS).collect();
+        let invalid = |cause: &str| format!("the stall {shown:?} is invalid: {cause}");
 
         let mut fields = BTreeMap::new();
         for word in line.split_whitespace() {

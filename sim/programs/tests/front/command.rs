@@ -52,9 +52,6 @@ impl Directory {
     pub(crate) fn with_test(text: &str) -> Option<Self> {
         let directory = can_run(&["sh"]).then(Self::new)?;
         directory.write("test.toml", text);
-
-        // A program that lists the directory must not see the cache appear.
-        fs::create_dir(directory.path("cache")).unwrap();
         Some(directory)
     }
 

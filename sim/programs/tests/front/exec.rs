@@ -152,6 +152,17 @@ fn bad_input_is_named() {
 }
 
 #[test]
+fn truncated_executable_is_named() {
+    if !can_run(&["sh"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write_script("program", "");
+    directory.write("program", &fs::read("/bin/true").unwrap()[..5_000]);
+    directory.run("exec -- ./program").assert_error("truncated or damaged");
+}
+
+#[test]
 fn manual_commands_have_their_exit_codes() {
     if !can_run(&["sh", "grep", "true"]) {
         return;

@@ -41,6 +41,9 @@ client.tool.requests.read = ["sh", "-c", "all=$(cat set | tr -d '\\n\\000'); ech
 
 fn directory(faults: &str) -> Option<Directory> {
     let directory = can_run(&["/usr/bin/python3"]).then(Directory::new)?;
+
+    // Python lists this directory, and must not see the cache appear.
+    std::fs::create_dir(directory.path("cache")).unwrap();
     directory.write("test.toml", format!("{TEST}{faults}"));
     directory.write("server.py", SERVER);
     Some(directory)

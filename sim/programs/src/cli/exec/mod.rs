@@ -37,6 +37,8 @@ use crate::{
 
 /// The directory of saved stalls. It is hidden and tagged, so that no run sees it.
 const SAVE_DIRECTORY: &str = ".orrery-sim";
+/// Further jobs would only delay the first seed, whose output comes first.
+const MAX_JOBS_PER_CORE: u64 = 4;
 /// The number of distinct places that a search counts.
 const MAX_PLACES: usize = 1 << 20;
 
@@ -80,7 +82,7 @@ fn run_once(arguments: &Exec, job: &Job) -> Result<Ending, String> {
         run.notes.clear();
     } else if run.stalls.len() < listed {
         remark(&format!(
-            "{} of {} struck; if the program has changed, search again",
+            "{} of {} struck; check the file, or search again if the program has changed",
             run.stalls.len(),
             count(listed, "stall")
         ));
@@ -104,7 +106,8 @@ fn search(arguments: &Exec, job: &Arc<Job>) -> Result<Ending, String> {
     // A seed that runs ahead of a failure would leave its cores too.
     let cores = available_parallelism().map_or(1, NonZero::get) as u64;
     let jobs = arguments.jobs.unwrap_or(if arguments.cores.is_some() { 1 } else { cores });
-    let jobs = jobs.min(arguments.seeds.unwrap_or(u64::MAX)) as usize;
+    let jobs =
+        jobs.min(MAX_JOBS_PER_CORE * cores).min(arguments.seeds.unwrap_or(u64::MAX)) as usize;
 
     let input = RecordedInput::default();
     let observation = Observation {
@@ -122,7 +125,9 @@ fn search(arguments: &Exec, job: &Arc<Job>) -> Result<Ending, String> {
         let run = match workers.next_run(&mut |event| printer.pass_on(event))? {
             Ok(run) => run,
             Err(ending) => {
-                remark(&format!("seed {seed} failed: {ending}"));
+                if ending != BROKEN_PIPE {
+                    remark(&format!("seed {seed} failed: {ending}"));
+                }
                 return Ok(ending);
             }
         };
@@ -173,7 +178,10 @@ fn report_failure(arguments: &Exec, job: &Job, failed: &Run, input: &RecordedInp
             ),
         }
     }
-    remark(&format!("repeat it with: {}", repeating_command(arguments, &format!("--seed {seed}"))));
+
+    let flag = if arguments.no_breakpoints { " --no-breakpoints" } else { "" };
+    let command = repeating_command(arguments, &format!("--seed {seed}{flag}"));
+    remark(&format!("repeat it with: {command}"));
 }
 
 /// Saves the stalls to which a seed has shrunk, if there are any, and prints the command that runs them.
@@ -230,7 +238,7 @@ fn command_of(arguments: &Exec) -> Result<Command, String> {
     Ok(command)
 }
 
-/// Returns the command that runs the same program once. `source` is the flag that chooses the run.
+/// Returns the command that runs the same program once. `source` has the flags that choose the run.
 fn repeating_command(arguments: &Exec, source: &str) -> String {
     // Every field is named, so that a new flag cannot be dropped.
     let Exec {
@@ -240,7 +248,7 @@ fn repeating_command(arguments: &Exec, source: &str) -> String {
         jobs: _,
         shrink_time: _,
         stalls: _,
-        no_breakpoints,
+        no_breakpoints: _,
         env,
         read_only,
         timeout,
@@ -251,7 +259,6 @@ fn repeating_command(arguments: &Exec, source: &str) -> String {
     } = arguments;
 
     let mut words = vec![format!("orrery-sim exec {source}")];
-    words.extend(no_breakpoints.then(|| "--no-breakpoints".into()));
     words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
     words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
     words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));

@@ -1,6 +1,6 @@
 //! Go's table of functions and lines, which its runtime needs and a stripped executable keeps.
 //!
-//! The layout is that of `pcHeader` and `_func` in Go's package `runtime`, from Go 1.16 on.
+//! The layout is that of `pcHeader` and `_func` in Go's package `runtime`, in each of its versions.
 
 use std::ops::Range;
 
@@ -8,6 +8,7 @@ use object::{Object as _, ObjectSection as _, ObjectSymbol as _};
 
 use super::{elf::Elf, functions::containing};
 
+const MAGIC_1_2: u64 = 0xffff_fffb;
 const MAGIC_1_16: u64 = 0xffff_fffa;
 const MAGIC_1_18: u64 = 0xffff_fff0;
 const MAGIC_1_20: u64 = 0xffff_fff1;
@@ -20,13 +21,61 @@ const UNIT: usize = 28;
 
 pub(super) struct GoTable {
     bytes: Vec<u8>,
-    /// The offsets of its parts.
+    layout: Layout,
+    /// The addresses of each function in ascending order, and the offset of the fields of its record.
+    pub(super) functions: Vec<(Range<u64>, usize)>,
+}
+
+/// The offsets of a table's parts. The oldest version has one unit, and counts most offsets from the start of the table.
+#[derive(Default)]
+struct Layout {
+    magic: u64,
+    /// The address to which those of functions are relative, and their size in bytes.
+    base: u64,
+    width: usize,
     names: usize,
     units: usize,
     files: usize,
     runs: usize,
-    /// The addresses of each function in ascending order, and the offset of the fields of its record.
-    pub(super) functions: Vec<(Range<u64>, usize)>,
+    index: usize,
+    records: usize,
+}
+
+impl Layout {
+    fn read(bytes: &[u8], elf: &Elf<'_>) -> Option<Self> {
+        let word = |index: usize| number(bytes, 8 + 8 * index, 8);
+        let magic = number(bytes, 0, 4)?;
+
+        let (base, width, first_part) = match magic {
+            MAGIC_1_2 => {
+                let index = 16;
+                let units = number(bytes, index + 16 * word(0)? as u32 as usize + 8, 4)? as usize;
+                return Some(Self { magic, width: 8, units, index, ..Self::default() });
+            }
+            MAGIC_1_16 => (0, 8, 2),
+            // The newest versions leave out the start of Go's code.
+            MAGIC_1_18 | MAGIC_1_20 => {
+                let symbol = || Some(elf.symbol_by_name("runtime.text")?.address());
+                let section = || Some(elf.section_by_name(".text")?.address());
+                (word(2).filter(|start| *start != 0).or_else(symbol).or_else(section)?, 4, 3)
+            }
+            _ => return None,
+        };
+
+        let part = |index: usize| Some(word(first_part + index)? as u32 as usize);
+        let index = part(4)?;
+        Some(Self {
+            magic,
+            base,
+            width,
+            names: part(0)?,
+            units: part(1)?,
+            files: part(2)?,
+            runs: part(3)?,
+            index,
+            records: index,
+        })
+    }
 }
 
 fn number(bytes: &[u8], offset: usize, width: usize) -> Option<u64> {
@@ -45,38 +94,23 @@ impl GoTable {
         let is_table = |name: &str| name.ends_with(".gopclntab");
         let bytes =
             elf.sections().find(|section| section.name().is_ok_and(is_table))?.data().ok()?;
-        let word = |index: usize| number(bytes, 8 + 8 * index, 8);
-
-        // Later versions have addresses of four bytes, relative to the start of Go's code. The newest leave that out.
-        let (base, width, first_offset) = match number(bytes, 0, 4)? {
-            MAGIC_1_16 => (0, 8, 2),
-            MAGIC_1_18 | MAGIC_1_20 => {
-                let symbol = || Some(elf.symbol_by_name("runtime.text")?.address());
-                let section = || Some(elf.section_by_name(".text")?.address());
-                (word(2).filter(|start| *start != 0).or_else(symbol).or_else(section)?, 4, 3)
-            }
-            _ => return None,
-        };
-        let part = |index: usize| Some(word(first_offset + index)? as u32 as usize);
+        let layout = Layout::read(bytes, elf)?;
+        let Layout { base, width, index, records, .. } = layout;
 
         // The index has an address and the offset of a record for each function, and then the end of the last.
-        let index = part(4)?;
         let cell = |position: usize| number(bytes, index + width * position, width);
         let mut functions = Vec::new();
-        for function in 0..word(0)? as usize {
+        for function in 0..number(bytes, 8, 8)? as usize {
             let start = base.checked_add(cell(2 * function)?)?;
             let end = base.checked_add(cell(2 * function + 2)?)?;
-            functions.push((start..end, index + cell(2 * function + 1)? as u32 as usize + width));
+            functions.push((start..end, records + cell(2 * function + 1)? as u32 as usize + width));
         }
+        Some(Self { bytes: bytes.to_vec(), layout, functions })
+    }
 
-        Some(Self {
-            bytes: bytes.to_vec(),
-            names: part(0)?,
-            units: part(1)?,
-            files: part(2)?,
-            runs: part(3)?,
-            functions,
-        })
+    /// Returns whether its functions keep their goroutine in r14.
+    pub(super) fn has_goroutine_register(&self) -> bool {
+        matches!(self.layout.magic, MAGIC_1_18 | MAGIC_1_20)
     }
 
     fn field(&self, offset: usize) -> Option<usize> {
@@ -88,7 +122,7 @@ impl GoTable {
     }
 
     pub(super) fn name(&self, record: usize) -> Option<&str> {
-        self.string(self.names + self.field(record + NAME)?)
+        self.string(self.layout.names + self.field(record + NAME)?)
     }
 
     /// Returns the function, the file and the line of an instruction. The last two are those of inlined code.
@@ -96,14 +130,16 @@ impl GoTable {
         let (addresses, record) = containing(&self.functions, address)?;
         let value = |runs| self.value_at(self.field(record + runs)?, address - addresses.start);
 
-        let file_index = self.field(record + UNIT)? + value(FILE_RUNS)? as usize;
-        let file = self.string(self.files + self.field(self.units + 4 * file_index)?)?;
+        let unit = if self.layout.magic == MAGIC_1_2 { 0 } else { self.field(record + UNIT)? };
+        let file_index = unit + value(FILE_RUNS)? as usize;
+        let file =
+            self.string(self.layout.files + self.field(self.layout.units + 4 * file_index)?)?;
         Some((self.name(*record)?, file, value(LINE_RUNS)?))
     }
 
     /// Looks up an offset within a function. Each run has a change of the value in zigzag coding, and then a length.
     fn value_at(&self, runs: usize, mut offset: u64) -> Option<u32> {
-        let mut bytes = self.bytes.get(self.runs + runs..)?;
+        let mut bytes = self.bytes.get(self.layout.runs + runs..)?;
         let mut value = -1_i64;
         loop {
             let change = take_varint(&mut bytes)?.cast_signed();

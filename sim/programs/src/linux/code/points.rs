@@ -80,7 +80,7 @@ pub(crate) struct Analysis {
     /// The address of the executable segment, minus its position in the file.
     pub(crate) displacement: u64,
     /// Whether its functions keep their goroutine in r14.
-    pub(crate) is_go: bool,
+    pub(crate) has_goroutines: bool,
     /// Each is in ascending order.
     groups: [Vec<Point>; GROUPS],
 }
@@ -95,7 +95,8 @@ impl Analysis {
         let mut sweep = Sweep::new(elf)?;
         let mut accepted = Vec::new();
 
-        if let Some(go) = GoTable::read(elf) {
+        let go = GoTable::read(elf);
+        if let Some(go) = &go {
             for (addresses, record) in &go.functions {
                 let is_runtime = go.name(*record).is_none_or(is_go_runtime);
                 accepted.extend(sweep.function(addresses, Language::Go, is_runtime));
@@ -106,7 +107,8 @@ impl Analysis {
             }
         }
 
-        let is_go = !accepted.is_empty();
+        let has_goroutines =
+            !accepted.is_empty() && go.is_some_and(|go| go.has_goroutine_register());
 
         let library = standard_library(elf).unwrap_or_default();
         for (addresses, _) in &UnwindTable::read(elf).functions {
@@ -118,7 +120,8 @@ impl Analysis {
         sweep.loads.sort_unstable();
         sweep.pointers.sort_unstable();
 
-        let mut analysis = Self { displacement: sweep.displacement, is_go, ..Self::default() };
+        let mut analysis =
+            Self { displacement: sweep.displacement, has_goroutines, ..Self::default() };
         let mut end_of_previous = 0;
         for Function { addresses, points } in accepted {
             // A pointer to its first byte is one to the function.
@@ -150,7 +153,7 @@ impl Analysis {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let sizes = self.groups.each_ref().map(Vec::len);
         [
-            [self.displacement, self.is_go.into()].as_bytes(),
+            [self.displacement, self.has_goroutines.into()].as_bytes(),
             sizes.as_bytes(),
             self.groups.concat().as_bytes(),
         ]
@@ -158,10 +161,11 @@ impl Analysis {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let ([displacement, is_go], rest) = <[u64; 2]>::read_from_prefix(bytes).ok()?;
+        let ([displacement, has_goroutines], rest) = <[u64; 2]>::read_from_prefix(bytes).ok()?;
         let (sizes, mut rest) = <[usize; GROUPS]>::read_from_prefix(rest).ok()?;
 
-        let mut analysis = Self { displacement, is_go: is_go != 0, ..Self::default() };
+        let mut analysis =
+            Self { displacement, has_goroutines: has_goroutines != 0, ..Self::default() };
         for (points, size) in analysis.groups.iter_mut().zip(sizes) {
             let (stored, remainder) = <[Point]>::ref_from_prefix_with_elems(rest, size).ok()?;
             *points = stored.to_vec();

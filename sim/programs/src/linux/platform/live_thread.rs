@@ -1,8 +1,8 @@
 //! The control of a thread that has a real process.
 
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, panic::resume_unwind, time::Duration};
 
-use harness::Violation;
+use harness::{Violation, guest::CONFIGURATION};
 use libc::c_int;
 use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
@@ -72,6 +72,12 @@ pub(super) struct LiveThread {
     debug_registers: DebugRegisters,
 }
 
+/// Ends the run, because a process has lost its program and cannot start the new one.
+fn damaged_executable() -> ! {
+    let message = "failed to execute a program: its file is truncated or damaged";
+    resume_unwind(Box::new(Violation::new(CONFIGURATION, message)))
+}
+
 /// Starting and ending.
 impl LiveThread {
     pub(super) fn new(thread: RealThread, leader: RealThread, registers: Registers) -> Self {
@@ -112,15 +118,25 @@ impl LiveThread {
 
         self.write(SCRATCH, &c_string(path))?;
         let arguments = [SCRATCH, arguments.address(), environment.address()];
-        match self.begin_real_call(Sysno::execve, &arguments) {
-            Stop::Exec => {}
-            stop => return Err(self.error_at(stop)),
+        self.is_dirty = true;
+        self.thread.prepare_call(&self.registers, Sysno::execve, &arguments);
+        loop {
+            match self.thread.resume(None) {
+                Stop::Exec => break,
+                // The kernel has dropped the old program before it has found the damage.
+                Stop::Signal(Signal::SIGSEGV) => damaged_executable(),
+                Stop::Signal(_) => {}
+                stop => return Err(self.error_at(stop)),
+            }
         }
 
         // The thread has stopped within `execve`, and must leave it before it can make a call for us.
         self.thread.advance();
         self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
         self.debug_registers = DebugRegisters::default();
+        if self.thread.read_value::<u64>(self.registers.rip).is_err() {
+            damaged_executable();
+        }
         prepare_program(self.thread, &self.registers)
     }
 

@@ -180,6 +180,22 @@ fn seeds_vary_the_number_of_cores() {
 }
 
 #[test]
+fn clock_speeds_up_while_a_thread_polls_through_a_stall() {
+    const SOURCE: &str = "#include <pthread.h>
+#include <sys/stat.h>
+static volatile int is_done;
+void *work(void *unused) { is_done = 1; return unused; }
+int main(void) {
+    int calls = 0;
+    for (pthread_create(&(pthread_t) {0}, 0, work, 0); !is_done; calls++) umask(0);
+    return calls > 10000;
+}";
+    let Some(directory) = compiled(SOURCE, "-g") else { return };
+    directory.write("stalls", "seed = 0\nstalls = ['thread=1 call=start us=100000']");
+    directory.run("exec --stalls stalls -- ./program").exits_with(0);
+}
+
+#[test]
 fn time_limit_ends_a_search_with_a_pass() {
     if can_run(&["true"]) {
         let report = Directory::new().run("exec --time 1ms -- true").exits_with(0).stderr;

@@ -111,6 +111,12 @@ impl Kernel {
         self.recorder.hash(instruction.as_bytes());
         self.recorder.trace_preemption(self.threads.thread_id(), instruction, is_computing);
         if is_computing {
+            if self.threads.has_stall(&self.clock) {
+                self.recorder.report(
+                    "a thread may have spun for a stalled one; without breakpoints that is rarer",
+                );
+            }
+
             // This ends the step, so that the preemption is the first event in which two runs differ.
             self.clock.advance(QUANTUM_NS + 1);
             self.recorder.report(format!(

@@ -115,9 +115,9 @@ impl Kernel {
                 "{} overtakes {}{}",
                 self.thread_label(id),
                 self.thread_label(last),
-                self.whereabouts(last)
+                self.whereabouts_and_caller(last)
             );
-            self.recorder.note_order(NoteKind::Switch, text);
+            self.recorder.note_order(NoteKind::Switch(last), text);
         }
     }
 

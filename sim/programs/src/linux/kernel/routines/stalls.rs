@@ -10,7 +10,7 @@ use crate::{
             state::Kernel,
             threads::stalls::{
                 listed::Runner,
-                odds::{Draw, Pass},
+                odds::{Draw, Pass, max_stall_ns},
                 passes::{EndedCall, Passes},
             },
         },
@@ -112,9 +112,10 @@ impl Kernel {
 
         let is_focused =
             stalls.odds.prefers_managed_code && process.breakpoints.borrow().is_managed();
-        let is_wanted = stalls.odds.has_call_stalls && !is_focused
-            || !stalls.has_breakpoints
-            || !self.recorder.is_command();
+        let is_wanted =
+            stalls.odds.has_call_stalls && !is_focused && !stalls.odds.is_quiet(self.clock.now())
+                || !stalls.has_breakpoints
+                || !self.recorder.is_command();
         let length_us = if has_waited && std::mem::take(&mut passes.awaits_handover) {
             stalls.odds.draw_after_handover(self.clock.now())
         } else if is_wanted && !is_alone {
@@ -225,10 +226,9 @@ impl Kernel {
     fn draw_at_breakpoint(&mut self, runner: Runner, address: u64, r14: u64) -> Option<Stall> {
         // The requests to a server wake its threads at any time.
         let kind = self.threads.process().breakpoints.borrow_mut().drawn_at(address)?.kind();
-        let horizon = self.threads.stalls.odds.horizon(kind, self.clock.now());
+        let now = self.clock.now();
         let is_server = !self.recorder.is_command() && kind != PointKind::Dispatch;
-        let has_effect =
-            is_server || horizon.is_some_and(|uptime| self.threads.has_rival_by(uptime));
+        let has_effect = is_server || self.threads.has_rival_by(now + max_stall_ns(kind));
 
         let (thread, process, stalls) = self.threads.with_stalls();
         let odds = &mut stalls.odds;
@@ -238,7 +238,8 @@ impl Kernel {
         odds.count_passes(1);
 
         let passes = &mut thread.position.passes;
-        let counted = passes.count(address, breakpoint.batch).filter(|_| has_effect);
+        let counted =
+            passes.count(address, breakpoint.batch).filter(|_| has_effect && !odds.is_quiet(now));
         let stall = counted.and_then(|(after_calls, pass)| {
             let passed = Pass {
                 address,
@@ -252,6 +253,7 @@ impl Kernel {
 
             passes.awaits_handover |= kind == PointKind::Dispatch;
             breakpoint.prolong();
+            odds.note_stall(length_us, now);
             Some(Stall {
                 thread: Some(runner.number),
                 place: breakpoint.place(),

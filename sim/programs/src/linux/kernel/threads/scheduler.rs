@@ -33,6 +33,8 @@ const CALL_NS: u64 = 1_000;
 /// After this many calls in a row that only poll, each takes twice as long, up to a quantum. A loop that waits in this
 /// way would otherwise need a million calls for each second.
 const IDLE_CALLS_PER_DOUBLING: u32 = 64;
+/// The same for any calls during a stall. A loop may poll something that stays ready until the stalled thread takes it.
+const CALLS_PER_DOUBLING_IN_STALL: u32 = 256;
 /// How far a busy node's clock may run ahead of the simulation's.
 pub(crate) const QUANTUM_NS: u64 = 1_000_000;
 /// The longest time that a start takes before the program's first instruction.
@@ -58,6 +60,7 @@ impl Threads {
         let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
         let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
             self.busy_calls = 0;
+            self.calls_in_stall = 0;
             return false;
         };
 
@@ -178,9 +181,12 @@ impl Threads {
     /// Moves the clock for a trap, and may change the priority of its thread.
     fn count_trap(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
         let calls_per_priority = self.calls_per_priority;
+        self.calls_in_stall = if self.has_stall(clock) { self.calls_in_stall + 1 } else { 0 };
+        let doublings_in_stall = self.calls_in_stall / CALLS_PER_DOUBLING_IN_STALL;
+
         let (thread, process) = self.thread_and_process();
         let doublings = thread.idle_calls / IDLE_CALLS_PER_DOUBLING;
-        let duration = (CALL_NS << doublings.min(10)).min(QUANTUM_NS);
+        let duration = (CALL_NS << doublings.max(doublings_in_stall).min(10)).min(QUANTUM_NS);
         clock.advance(duration);
         thread.cpu_time += duration;
         process.cpu_time += duration;
@@ -226,5 +232,10 @@ impl Threads {
     pub(crate) fn stall(&mut self, clock: &mut Clock, duration: u64) {
         self.delay(clock, duration);
         self.thread().state = State::Parked(Wait::Stalled);
+        self.stalled_until = self.stalled_until.max(clock.now() + duration);
+    }
+
+    pub(crate) fn has_stall(&self, clock: &Clock) -> bool {
+        clock.now() < self.stalled_until
     }
 }

@@ -34,6 +34,9 @@ pub(crate) struct Threads {
     pub(super) calls_per_priority: u64,
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
+    /// The end of the latest stall, and the number of those calls that have come during stalls.
+    pub(super) stalled_until: u64,
+    pub(super) calls_in_stall: u32,
     pub(crate) stalls: Stalls,
     /// The number of cores that the program sees.
     cores: u64,
@@ -54,6 +57,8 @@ impl Threads {
             choices,
             calls_per_priority,
             busy_calls: 0,
+            stalled_until: 0,
+            calls_in_stall: 0,
             stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),
             cores: launch.cores,
         }

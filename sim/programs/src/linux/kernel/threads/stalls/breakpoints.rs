@@ -34,6 +34,8 @@ struct Sample {
     module: Rc<Module>,
     group: Group,
     index: usize,
+    /// The passes of its earlier breakpoints.
+    earlier_passes: u64,
 }
 
 impl Sample {
@@ -67,11 +69,15 @@ impl Breakpoint {
 
     /// Returns how much its latest pass counts. An interpreter passes the same points in all code, so there each pass is a new place.
     pub(crate) fn weight(&self) -> f64 {
-        if self.kind() == PointKind::Dispatch { 1.0 } else { 1.0 / self.passes as f64 }
+        if self.kind() == PointKind::Dispatch {
+            1.0
+        } else {
+            1.0 / (self.sample.earlier_passes + self.passes) as f64
+        }
     }
 
     pub(crate) fn is_in_goroutine(&self) -> bool {
-        self.sample.module.analysis.is_go && !self.sample.group.is_runtime
+        self.sample.module.analysis.has_goroutines && !self.sample.group.is_runtime
     }
 
     /// Keeps it for the threads that follow one which has stalled there.
@@ -305,7 +311,7 @@ impl Breakpoints {
         let index = (spent.index + odds.draw_index(2 * NEIGHBORHOOD)).checked_sub(NEIGHBORHOOD);
         let index = index
             .filter(|index| *index < spent.points().len() && spent.points().len() > SMALL_GROUP);
-        let neighbor = index.map(|index| Sample { index, ..spent.clone() });
+        let neighbor = index.map(|index| Sample { index, earlier_passes: 0, ..spent.clone() });
         neighbor.filter(|neighbor| !self.drawn.contains_key(&neighbor.address())).unwrap_or(spent)
     }
 
@@ -352,7 +358,8 @@ impl Breakpoints {
             && let Some(to) = self.originals.remove(&address)
         {
             tracee.patch(vec![Patch { address, from: INT3, to }]);
-            self.spent.push(breakpoint.sample);
+            let earlier_passes = breakpoint.sample.earlier_passes + breakpoint.passes;
+            self.spent.push(Sample { earlier_passes, ..breakpoint.sample });
         }
     }
 
@@ -370,7 +377,7 @@ impl Breakpoints {
 /// Adds the seed's share of each group of a module, but at most `max_count` points.
 fn draw_samples(module: &Rc<Module>, max_count: usize, odds: &mut Odds, samples: &mut Vec<Sample>) {
     for group in Group::all() {
-        let sample = |index| Sample { module: module.clone(), group, index };
+        let sample = |index| Sample { module: module.clone(), group, index, earlier_passes: 0 };
         let size = module.analysis.points(group).len();
         let count = odds.sample_size(size, sample(0).is_runtime()).min(max_count);
 

@@ -24,6 +24,7 @@ const CALL_DOUBLINGS: u64 = 9;
 /// The shortest stall at an instruction outlasts the slack of a timer, and the longest several of Go's time slices.
 const MIN_STALL_US: u64 = 125;
 const DOUBLINGS: u64 = 9;
+const MIN_QUIET_STALL_US: u64 = 16_000;
 /// The total of a thread's stalls at instructions in one epoch, beyond which they are the shortest. Tests have timeouts.
 const STALLED_US_PER_EPOCH: u64 = 150_000;
 
@@ -53,6 +54,14 @@ const DISPATCH_HEAD_START: f64 = 40.0;
 /// The number of steps after a return to generated code is below a power of two, up to this one.
 const MAX_STEP_DOUBLINGS: u64 = 8;
 const MAX_FORMATION_ENTRIES: usize = 1 << 16;
+
+/// Returns the longest stall at a point of this kind, in nanoseconds. One in which no other thread could run has no effect.
+pub(crate) fn max_stall_ns(kind: PointKind) -> u64 {
+    match kind {
+        PointKind::Dispatch => DISPATCH_STALL_US * 1_000,
+        PointKind::Plain | PointKind::Atomic => (MIN_STALL_US << DOUBLINGS) * 1_000,
+    }
+}
 
 /// A thread's pass of a breakpoint.
 pub(crate) struct Pass {
@@ -97,7 +106,9 @@ pub(crate) struct Odds {
     /// Whether a process with an interpreter or with generated code stalls only there. Its other code is a runtime's.
     pub(crate) prefers_managed_code: bool,
     spares_parents: bool,
-    /// The uptime until which no thread stalls in an interpreter, so that they overtake one that has handed its lock over.
+    /// Whether no other thread stalls during a long stall, so that any number of them overtake that one.
+    has_quiet_stalls: bool,
+    /// The uptime until which no thread stalls.
     quiet_until: u64,
     /// In a formation, what the first thread has drawn, by the address and the number of its pass.
     formation: Option<BTreeMap<[u64; 2], Option<Draw>>>,
@@ -127,6 +138,7 @@ impl Odds {
             has_runtime: choices.draw_below(6) == 0,
             prefers_managed_code: choices.draw_below(4) != 0,
             spares_parents: order < 2,
+            has_quiet_stalls: order % 2 == 1,
             quiet_until: 0,
             formation: (order == 0).then(BTreeMap::new),
             has_call_stalls: choices.draw_below(2) == 0,
@@ -216,13 +228,14 @@ impl Odds {
         self.spares_parents && share.parent_epoch == self.epoch
     }
 
-    /// Returns the uptime by which another thread must be able to run, so that a stall at a point of this kind has an effect.
-    pub(crate) fn horizon(&self, kind: PointKind, now: u64) -> Option<u64> {
-        match kind {
-            PointKind::Dispatch => {
-                (now >= self.quiet_until).then_some(now + DISPATCH_STALL_US * 1_000)
-            }
-            PointKind::Plain | PointKind::Atomic => Some(now + (MIN_STALL_US << DOUBLINGS) * 1_000),
+    pub(crate) fn is_quiet(&self, now: u64) -> bool {
+        now < self.quiet_until
+    }
+
+    /// Notes that a thread stalls at an instruction.
+    pub(crate) fn note_stall(&mut self, length_us: u64, now: u64) {
+        if self.has_quiet_stalls && length_us >= MIN_QUIET_STALL_US {
+            self.quiet_until = now + length_us * 1_000;
         }
     }
 
