@@ -6,7 +6,6 @@ pub(crate) mod aimed_run;
 mod faults;
 mod programs;
 pub(crate) mod role_plans;
-pub(crate) mod role_site;
 pub(crate) mod settings;
 pub(crate) mod steering;
 mod storage_run;

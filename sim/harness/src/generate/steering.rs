@@ -4,10 +4,12 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use strum::VariantArray as _;
 
-use super::role_site::RoleSite;
-use crate::input::{
-    fault_table::FaultType,
-    scenario::validation::{Validation, invalid, within},
+use crate::{
+    input::{
+        fault_table::FaultType,
+        scenario::validation::{Validation, invalid, within},
+    },
+    platform::role_site::RoleSite,
 };
 
 const MAX_WEIGHT: u32 = 1_000;

@@ -6,6 +6,7 @@ pub mod fs;
 pub(crate) mod kernel;
 pub(crate) mod limits;
 pub(crate) mod prefix_cache;
+pub(crate) mod role_site;
 pub(crate) mod site;
 pub(crate) mod tcp;
 pub(crate) mod topology;

@@ -21,7 +21,7 @@ use crate::{
         determinism::{explain_for_programs, recheck},
         sweep::{caught, is_nondeterministic, thread_cpu},
     },
-    generate::{role_plans::fit_to_roles, role_site::RoleSite},
+    generate::role_plans::fit_to_roles,
     input::scenario::Setup as _,
     node::{
         adapter::Adapter,
@@ -34,6 +34,7 @@ use crate::{
     platform::{
         limits::{LARGEST_MESSAGE, MAX_EFFECTS, TRAFFIC},
         prefix_cache::{CacheAccess, CacheScope},
+        role_site::RoleSite,
     },
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{names::with_node_names, panics::quiet_this_thread},
@@ -405,7 +406,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let sites = std::mem::take(&mut run.world_mut().sites.passed);
     let mut verdict = run.close();
     for (pass, faults) in sites {
-        RoleSite::of(pass, &plan.cluster.layout()).count(faults, &mut verdict.tally);
+        RoleSite::of(pass, &plan.cluster.layout().topology).count(faults, &mut verdict.tally);
     }
     outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
 

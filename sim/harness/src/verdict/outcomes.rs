@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::requests::kind;
 use crate::{
     check::known_failure::KNOWN_FAILURE,
-    generate::role_site::RoleSite,
     interface::system::RecordedOperationOf,
     node::{
         adapter::Adapter,
@@ -16,6 +15,7 @@ use crate::{
         context::RequestId,
         scenario::{Call, Plan},
     },
+    platform::role_site::RoleSite,
     record::{
         history::{Outcome, RecordedOperation},
         tally::{SITE, Tally},

@@ -18,7 +18,7 @@ use harness::{
 
 use super::{
     outcome::{Ending, Output},
-    schedule::Schedule,
+    schedule::{MAX_STALLS, Schedule},
 };
 use crate::{
     host::directory_copy::DirectoryCopy,
@@ -34,8 +34,7 @@ use crate::{
 };
 
 const HOST_NAME: &str = "node";
-/// The number of stalls that a run lists, and that of its latest notes.
-pub(super) const MAX_STALLS: usize = 10_000;
+/// The number of its latest notes that a run keeps.
 const MAX_NOTES: usize = 1_000;
 
 /// Takes a command's events as they occur. It can stop the command, with the ending that it returns.

@@ -5,7 +5,6 @@ use std::path::Path;
 use harness::low_level::text::one_line;
 use serde::Deserialize;
 
-use super::job::MAX_STALLS;
 use crate::{
     supervision::{
         CORES,
@@ -18,6 +17,8 @@ use crate::{
 const IDLE_INTERVAL: u64 = 8;
 /// Consecutive seeds take turns among these. A runtime such as Go's runs as many tasks at once.
 const CORE_COUNTS: [u64; 5] = [CORES, CORES, 4, CORES, 8];
+/// The number of stalls that a run or a file lists.
+pub(super) const MAX_STALLS: usize = 10_000;
 const MAX_FILE_MEBIBYTES: u64 = 4;
 
 #[derive(Clone)]

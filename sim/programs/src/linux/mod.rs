@@ -5,7 +5,7 @@
 //! kernel sees no more than processes, threads and their mappings. One thread runs at a time. A call that would block
 //! parks its thread, and is tried again when something has changed.
 //!
-//! ARCHITECTURE.md shows the layers, and the path of one call through them.
+//! `docs/internals/programs.md` shows the layers, and the path of one call through them.
 
 mod abi;
 mod boot;

@@ -20,13 +20,13 @@ use self::{
 };
 use super::{
     faults::add_conditions,
-    role_site::RoleSite,
     settings::{SYNC_US, Settings, aimed_seed},
 };
 use crate::{
     explore::swarm::{self, pick},
     input::{fault_table::FaultType, network::Network, plan::PlannedKind},
     node::{checks::Checks, scenario::Plan},
+    platform::role_site::RoleSite,
     record::tally::Tally,
     util::random::Random,
 };

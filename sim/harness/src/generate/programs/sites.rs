@@ -10,11 +10,11 @@ use strum::VariantArray as _;
 use super::nemesis::{Nemesis, RESTART_US};
 use crate::{
     explore::swarm::pick,
-    generate::role_site::RoleSite,
     input::{
         fault_table::FaultType,
         plan::{CodeSite, PlannedKind, SiteEffect, SiteFault},
     },
+    platform::role_site::RoleSite,
 };
 
 /// The number of outages that wait for a site in each round. Many sites are never reached.

@@ -10,9 +10,8 @@ use crate::{
         shrink::{ShrinkResult, is_same_failure},
         sweep::{RERUN_INTERVAL, Reruns, Sweep, SweepResult},
     },
-    generate::role_site::RoleSite,
     node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
-    platform::prefix_cache::CacheScope,
+    platform::{prefix_cache::CacheScope, role_site::RoleSite},
     record::{
         cpu_time::CpuLedger,
         host_reads::HostReads,

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use crate::{
     check::known_failure::KNOWN_FAILURE,
     explore::sweep::SweepResult,
-    generate::role_site::RoleSite,
     input::{fault_table::FaultType, plan::CodeSite},
     node::{checks::Checks, task::TaskKind},
+    platform::role_site::RoleSite,
     record::tally::{Tally, Topic},
     sim::summary::{Summary, is_property},
     util::markup::element,

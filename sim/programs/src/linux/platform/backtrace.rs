@@ -1,6 +1,6 @@
 //! The stack of a stopped thread.
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use zerocopy::IntoBytes as _;
 
@@ -15,9 +15,6 @@ const MAX_FRAMES: usize = 64;
 const SCANNED_PAGES: u64 = 3;
 const MAX_FRAME_BYTES: u64 = 1_024;
 const MAX_RETURNS: usize = 16;
-
-/// The symbols that a node has needed, by the names of their modules and the starts of their mappings.
-pub(super) type SymbolCache = RefCell<BTreeMap<(String, u64), Symbols>>;
 
 /// Returns the frames of a thread, from the innermost. Its program has the path `executable` in the simulation.
 pub(super) fn backtrace(real: &Processes, thread: &LiveThread, executable: &str) -> Vec<Frame> {

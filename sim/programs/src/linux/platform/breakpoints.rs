@@ -8,10 +8,7 @@ use nix::sys::{
     signal::Signal,
 };
 
-use super::{
-    ptrace::{RealThread, Stop},
-    spin::TICK,
-};
+use super::ptrace::{RealThread, Stop, TICK};
 use crate::linux::{abi::PAGE_BYTES, code::is_steppable};
 
 pub(crate) const INT3: u8 = 0xcc;

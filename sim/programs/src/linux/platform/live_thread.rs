@@ -16,10 +16,10 @@ use super::{
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
     loaded_program::{LoadedProgram, prepare_program},
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, lost_control},
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
-    spin::{MAX_TICKS, STEPPING_FLAGS, TICK, settle_in_cycle, start_ticks},
+    spin::{MAX_TICKS, STEPPING_FLAGS, settle_in_cycle, start_ticks},
     vdso,
 };
 use crate::linux::abi::{

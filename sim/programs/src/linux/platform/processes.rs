@@ -1,14 +1,13 @@
 //! The real resources of one start of a node.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use super::{
-    backtrace::SymbolCache, live_thread::LiveThread, ptrace::RealThread,
-    shared_memory::SharedMemory,
-};
+use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
+use crate::linux::code::Symbols;
 
 /// The number of a thread or a memory, in the order of their creation.
 pub(super) type Handle = u32;
@@ -19,7 +18,8 @@ pub(super) struct Processes {
     pub(super) memories: BTreeMap<Handle, SharedMemory>,
     /// The leaders of the processes that use the address space of another, as after a vfork.
     pub(super) borrowers: BTreeSet<RealThread>,
-    pub(super) symbols: SymbolCache,
+    /// The symbols that reports have needed, by the names of their modules and the starts of their mappings.
+    pub(super) symbols: RefCell<BTreeMap<(String, u64), Symbols>>,
     /// The CPU time of the processes that have ended.
     past_cpu_time: Duration,
 }

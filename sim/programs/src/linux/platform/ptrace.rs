@@ -50,6 +50,9 @@ pub(super) const STUB_CODE: [u8; 12] =
 /// The number of a call that the kernel skips.
 pub(super) const NO_CALL: u64 = u64::MAX;
 
+/// The signal of the timer that finds spins, which the program never sees.
+pub(super) const TICK: Signal = Signal::SIGVTALRM;
+
 /// Why a thread has stopped.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Stop {

@@ -18,12 +18,11 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     breakpoints::breakpoint_kind,
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, lost_control},
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK, lost_control},
 };
 use crate::linux::abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval};
 
-/// The signal of the timer, which the program never sees, and its period in CPU time.
-pub(super) const TICK: Signal = Signal::SIGVTALRM;
+/// The period of the timer, in CPU time.
 const TICK_NS: u64 = 4_000_000;
 /// The CPU time without a call after which a thread is preempted, even if its state does not repeat.
 pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;

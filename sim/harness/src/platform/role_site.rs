@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::topology::Topology;
 use crate::{
     input::plan::CodeSite,
-    node::layout::Layout,
     record::tally::{SITE, Tally},
     world::site_state::Pass,
 };
@@ -17,12 +17,8 @@ pub(crate) struct RoleSite {
 }
 
 impl RoleSite {
-    pub(crate) fn of(Pass { node, site, is_in_recovery }: Pass, layout: &Layout<'_>) -> Self {
-        Self {
-            role: layout.topology.role_of(node).expect("every host has a role"),
-            is_in_recovery,
-            site,
-        }
+    pub(crate) fn of(Pass { node, site, is_in_recovery }: Pass, topology: &Topology) -> Self {
+        Self { role: topology.role_of(node).expect("every host has a role"), is_in_recovery, site }
     }
 
     /// Records that it was passed, with a number of faults.
