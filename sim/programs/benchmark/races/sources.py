@@ -15,7 +15,7 @@ DEFAULT_DIRECTORY = Path(__file__).resolve().parent / "programs"
 RACE_COMMENT = re.compile(r"(//|#) race\s*$")
 
 REPORTS = ["RACE: "]
-DEADLOCKS = ["waits forever", "all goroutines are asleep"]
+DEADLOCKS = ["waits forever", "may wait forever", "all goroutines are asleep"]
 # The signals are SIGABRT, SIGBUS and SIGSEGV.
 CRASHES = [r"ended by signal (6|7|11)\b", "^panic: ", "^fatal error: ", "panicked at "]
 SYMPTOM = re.compile("|".join(REPORTS + DEADLOCKS + CRASHES), re.MULTILINE)

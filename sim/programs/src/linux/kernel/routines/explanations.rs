@@ -16,7 +16,7 @@ use crate::{
 
 /// The maximum numbers of threads that one stall names, of distinct stacks in a listing, and of frames in each.
 const MAX_OVERTAKERS: usize = 3;
-const MAX_STACKS: usize = 12;
+const MAX_STACKS: usize = 8;
 const MAX_FRAMES: usize = 5;
 /// The offset of the owner in a mutex of glibc, and the value of one that is contended.
 const MUTEX_OWNER: u64 = 8;
@@ -213,9 +213,11 @@ impl Kernel {
             }
         }
 
-        let omitted: usize = entries.iter().skip(MAX_STACKS).map(|(ids, _)| ids.len()).sum();
+        // A runtime starts its own threads first.
+        let older = entries.drain(..entries.len().saturating_sub(MAX_STACKS));
+        let omitted: usize = older.map(|(ids, _)| ids.len()).sum();
         let mut listing = Vec::new();
-        for (ids, mut lines) in entries.into_iter().take(MAX_STACKS) {
+        for (ids, mut lines) in entries {
             let others = if ids.len() > 1 {
                 format!(", like {},", count(ids.len() - 1, "other"))
             } else {
@@ -224,7 +226,7 @@ impl Kernel {
             lines[0] = format!("{}{others} {}", self.thread_label(ids[0]), lines[0]);
             listing.extend(lines);
         }
-        listing.extend((omitted > 0).then(|| format!("and {}", count(omitted, "more thread"))));
+        listing.extend((omitted > 0).then(|| format!("and {}", count(omitted, "older thread"))));
         listing
     }
 

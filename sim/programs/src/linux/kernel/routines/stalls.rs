@@ -21,7 +21,8 @@ use crate::{
 
 /// One call in this many has its stack searched for returns to generated code.
 const CALLS_PER_SEARCH: usize = 4;
-/// The cost of the passes after which a thread's debug registers are cleared until the next epoch: while it has made few calls, and later.
+/// The cost of the passes after which a thread's debug registers are cleared until the next epoch: while it has made few calls
+/// or in a dense seed starts others, and otherwise.
 const YOUNG_CALLS: u64 = 100;
 const YOUNG_BUDGET: u64 = 2_048;
 const LATER_BUDGET: u64 = 96;
@@ -197,8 +198,13 @@ impl Kernel {
         let drawn = (0..REGISTER_DRAWS)
             .map(|_| breakpoints.returns[odds.draw_index(breakpoints.returns.len())]);
         position.debug_registers = debug_registers(drawn);
-        position.passes.generated_budget =
-            if position.calls < YOUNG_CALLS { YOUNG_BUDGET } else { LATER_BUDGET };
+        position.passes.generated_budget = if position.calls < YOUNG_CALLS
+            || odds.is_dense() && position.passes.share.parent_epoch == odds.epoch
+        {
+            YOUNG_BUDGET
+        } else {
+            LATER_BUDGET
+        };
         position.passes.outermost_frame = 0;
         position.passes.generated_since = position.calls;
         position.passes.of_generated = Default::default();

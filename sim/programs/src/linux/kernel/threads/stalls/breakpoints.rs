@@ -16,8 +16,10 @@ use crate::{
 };
 
 /// A group that is armed entirely is small, so its breakpoints may last this many times as long.
-const SMALL_GROUP_FACTOR: u64 = 8;
-const DISPATCH_LIMIT: u64 = 32;
+const SMALL_GROUP_FACTOR: u64 = 6;
+/// The passes after which a dispatch is spent, those of an atomic in a dense seed, and those of any after a stall.
+const DISPATCH_LIMIT: u64 = 64;
+const DENSE_ATOMIC_FACTOR: u64 = 6;
 const MIN_LIMIT_AFTER_STALL: u64 = 4;
 /// The distance, in points, within which a spent breakpoint moves. The code around it is known to run.
 const NEIGHBORHOOD: usize = 48;
@@ -334,10 +336,10 @@ impl Breakpoints {
             } else {
                 1
             };
-            let limit = if sample.group.kind == PointKind::Dispatch {
-                DISPATCH_LIMIT
-            } else {
-                factor * odds.draw_pass_limit()
+            let limit = match sample.group.kind {
+                PointKind::Dispatch => DISPATCH_LIMIT,
+                PointKind::Atomic if odds.is_dense() => DENSE_ATOMIC_FACTOR * factor,
+                PointKind::Plain | PointKind::Atomic => factor * odds.draw_pass_limit(),
             };
             instructions.push((address, sample.points()[sample.index].first_byte));
             self.drawn.insert(address, Breakpoint { sample, batch: self.batch, passes: 0, limit });

@@ -4,6 +4,9 @@
 //! in a module stalls it with a chance in proportion to 1/n. A point that has been passed k times before counts as 1/(k + 1) of a new
 //! one. That spreads the stalls over places and not over time, and a hundred equal threads get few more than one.
 //!
+//! Half of the seeds are *dense* instead: each pass has about the same chance, of a short stall. The threads then interleave finely and to their
+//! ends, as a race needs that takes several switches, or a late round of a loop.
+//!
 //! In some seeds the threads march in *formation*: each stalls where the first to get there has. Equal threads then stay abreast, so that
 //! they are in a window together. In those seeds and some others, a thread that starts others does not stall.
 //!
@@ -51,8 +54,18 @@ const DISPATCH_STALL_US: u64 = 8_000;
 const HANDOVER_DOUBLINGS: u64 = 4;
 /// The first operations of an interpreted thread are its library's, and must not take all the stalls.
 const DISPATCH_HEAD_START: f64 = 40.0;
-/// The number of steps after a return to generated code is below a power of two, up to this one.
-const MAX_STEP_DOUBLINGS: u64 = 8;
+/// The number of steps after a return to generated code is below a power of two, from 16 to 256.
+const MIN_STEP_DOUBLINGS: u64 = 4;
+const STEP_DOUBLINGS: u64 = 4;
+
+/// The shortest stall of a dense seed, and its doublings.
+const MIN_DENSE_STALL_US: u64 = 16;
+const DENSE_DOUBLINGS: u64 = 7;
+/// The number of new points after which the chance of a dense seed has halved.
+const DENSE_NOVELTY: f64 = 100.0;
+/// An interpreter has several operations for each place at which its lock can change hands.
+const DENSE_DISPATCH_DIVISOR: f64 = 8.0;
+
 const MAX_FORMATION_ENTRIES: usize = 1 << 16;
 
 /// Returns the longest stall at a point of this kind, in nanoseconds. One in which no other thread could run has no effect.
@@ -99,6 +112,8 @@ pub(crate) struct Odds {
     choices: Choices,
     /// The factor of the chance of a stall.
     rate: f64,
+    /// In a dense seed, the chance of a stall at each pass.
+    dense_chance: Option<f64>,
     /// The number of doublings of the points that it arms.
     density: u64,
     /// Whether it arms the runtime's code too.
@@ -131,17 +146,19 @@ struct Cost {
 impl Odds {
     pub(crate) fn new(seed: u64) -> Self {
         let mut choices = Choices::new(!seed);
+        let is_dense = choices.draw_below(2) == 0;
         let order = choices.draw_below(4);
         Self {
             rate: 0.5 * f64::from(1 << choices.draw_below(4)),
+            dense_chance: is_dense.then(|| 0.5 / f64::from(1 << choices.draw_below(3))),
             density: choices.draw_below(4),
-            has_runtime: choices.draw_below(6) == 0,
+            has_runtime: choices.draw_below(3) == 0 && !is_dense,
             prefers_managed_code: choices.draw_below(4) != 0,
-            spares_parents: order < 2,
+            spares_parents: order == 0 || order == 1 && !is_dense,
             has_quiet_stalls: order % 2 == 1,
             quiet_until: 0,
             formation: (order == 0).then(BTreeMap::new),
-            has_call_stalls: choices.draw_below(2) == 0,
+            has_call_stalls: choices.draw_below(2) == 0 && !is_dense,
             choices,
             call_passes: BTreeMap::new(),
             epoch: 1,
@@ -217,7 +234,7 @@ impl Odds {
     /// Draws the length of a stall that keeps a thread behind the others, which it has let take an interpreter's lock.
     pub(crate) fn draw_after_handover(&mut self, now: u64) -> u64 {
         let length_us = DISPATCH_STALL_US << (1 + self.choices.draw_below(HANDOVER_DOUBLINGS));
-        if self.choices.draw_below(3) > 0 {
+        if !self.is_dense() && self.choices.draw_below(3) > 0 {
             self.quiet_until = now + length_us * 1_000;
         }
         length_us
@@ -226,6 +243,10 @@ impl Odds {
     /// Returns whether a thread gets no stall at an instruction in this epoch.
     pub(crate) fn spares(&self, share: &Share) -> bool {
         self.spares_parents && share.parent_epoch == self.epoch
+    }
+
+    pub(crate) fn is_dense(&self) -> bool {
+        self.dense_chance.is_some()
     }
 
     pub(crate) fn is_quiet(&self, now: u64) -> bool {
@@ -262,7 +283,7 @@ impl Odds {
         let length_us = draw
             .length_us
             .min(STALLED_US_PER_EPOCH.saturating_sub(share.stalled_us))
-            .max(MIN_STALL_US);
+            .max(MIN_DENSE_STALL_US);
         share.stalled_us += length_us;
         Some(Draw { length_us, ..draw })
     }
@@ -276,20 +297,26 @@ impl Odds {
         } else {
             0.0
         });
-        let chance = self.rate * pass.weight / (*novelty + 2.0 * self.rate);
+        let chance = match self.dense_chance {
+            Some(chance) if is_dispatch => chance / DENSE_DISPATCH_DIVISOR,
+            Some(chance) if pass.kind == Some(PointKind::Atomic) => chance,
+            // The chance still falls in a long thread, and in a hot loop.
+            Some(chance) => {
+                chance * pass.weight.sqrt() * DENSE_NOVELTY / (DENSE_NOVELTY + *novelty)
+            }
+            None => self.rate * pass.weight / (*novelty + 2.0 * self.rate),
+        };
         *novelty += pass.weight;
         if self.choices.draw_below(RESOLUTION) as f64 >= chance * RESOLUTION as f64 {
             return None;
         }
 
-        let step_bound = 1 << self.choices.draw_below(MAX_STEP_DOUBLINGS + 1);
-        Some(Draw {
-            length_us: if is_dispatch {
-                DISPATCH_STALL_US
-            } else {
-                MIN_STALL_US << self.choices.draw_below(DOUBLINGS + 1)
-            },
-            steps: self.choices.draw_below(step_bound),
-        })
+        let length_us = match self.dense_chance {
+            _ if is_dispatch => DISPATCH_STALL_US,
+            Some(_) => MIN_DENSE_STALL_US << self.choices.draw_below(DENSE_DOUBLINGS + 1),
+            None => MIN_STALL_US << self.choices.draw_below(DOUBLINGS + 1),
+        };
+        let step_bound = 1 << (MIN_STEP_DOUBLINGS + self.choices.draw_below(STEP_DOUBLINGS + 1));
+        Some(Draw { length_us, steps: self.choices.draw_below(step_bound) })
     }
 }
