@@ -195,7 +195,7 @@ fn unbound(mut stalls: Vec<Stall>) -> Vec<Stall> {
     stalls
 }
 
-/// Lists each stall with what has run meanwhile, or else the last switch away from each thread.
+/// Lists each stall with what has run meanwhile, or else the last switch at each place.
 pub(crate) fn describe(run: Run) -> Vec<String> {
     let mut stalls: Vec<(u32, Vec<String>)> = Vec::new();
     let mut switches = Vec::new();
@@ -210,9 +210,9 @@ pub(crate) fn describe(run: Run) -> Vec<String> {
                     lines.push(format!("     {}", note.text));
                 }
             }
-            NoteKind::Switch(thread) => {
-                switches.retain(|(overtaken, _)| *overtaken != thread);
-                switches.push((thread, format!("  {}", note.text)));
+            NoteKind::Switch(place) => {
+                switches.retain(|(earlier, _)| *earlier != place);
+                switches.push((place, format!("  {}", note.text)));
             }
         }
     }

@@ -62,8 +62,8 @@ pub(crate) enum NoteKind {
     Stall(u32),
     /// Another thread has run during the latest stall of this one.
     Meanwhile(u32),
-    /// Without any stall, another thread has run before this one, which was runnable.
-    Switch(u32),
+    /// Without any stall, one thread has overtaken another, at the place with this hash.
+    Switch(u64),
 }
 
 impl fmt::Display for Stall {

@@ -75,7 +75,7 @@ const FAULT: &str = r#"
 __thread int local;
 void *crash(void *target) {
     local = 42;
-    for (int i = 0; i < 200; i++) getppid();
+    for (int i = 0; i < 2000; i++) getppid();
     __asm__("movq %0, %%xmm7" : : "r"(77L));
     *(int *) target = 1;
 }

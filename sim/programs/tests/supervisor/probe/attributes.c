@@ -136,6 +136,7 @@ CASE(private_memory) {
     char *page = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     *page = 'x';
     page = mremap(page, 4096, 1 << 20, MREMAP_MAYMOVE);
+    CHECK(mprotect(page, 4096, PROT_READ | PROT_WRITE | PROT_EXEC) == 0);
     CHECK(*page == 'x' && madvise(page, 4096, MADV_FREE) == 0 && sysconf(_SC_AVPHYS_PAGES) < sysconf(_SC_PHYS_PAGES));
 }
 

@@ -2,6 +2,7 @@
 
 use harness::low_level::text::{count, length};
 use syscalls::Sysno;
+use xxhash_rust::xxh3::xxh3_64;
 use zerocopy::IntoBytes as _;
 
 use crate::{
@@ -111,13 +112,10 @@ impl Kernel {
             .filter(|last| self.threads.find_thread(*last).is_some_and(Thread::is_runnable))
             && self.backtrace(last).iter().any(|frame| !frame.is_runtime)
         {
-            let text = format!(
-                "{} overtakes {}{}",
-                self.thread_label(id),
-                self.thread_label(last),
-                self.whereabouts_and_caller(last)
-            );
-            self.recorder.note_order(NoteKind::Switch(last), text);
+            let place = self.whereabouts_and_caller(last);
+            let text =
+                format!("{} overtakes {}{place}", self.thread_label(id), self.thread_label(last));
+            self.recorder.note_order(NoteKind::Switch(xxh3_64(place.as_bytes())), text);
         }
     }
 
