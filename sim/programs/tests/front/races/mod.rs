@@ -3,6 +3,7 @@
 use std::{fs, process::Command};
 
 use super::command::{Directory, Output, can_run};
+use crate::skip;
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benchmark/races/programs");
 
@@ -66,7 +67,8 @@ fn race_without_a_call_shrinks_to_one_stall_at_its_line() {
             assert!(directory.run(offered(&report, words)).exits_with(1).stdout.contains("RACE"));
         }
         let twin = directory.run("exec --seeds 16 --env FIXED=1 -- ./program").exits_with(0).stderr;
-        assert!(twin.contains("threads have stalled at") && !twin.contains(" 0 places"), "{twin}");
+        assert!(twin.contains("threads have stalled at"), "{twin}");
+        assert!(!twin.contains(" 0 places"), "{twin}");
     }
 }
 
@@ -85,10 +87,8 @@ fn stripped_program_is_reported_by_module_and_offset() {
     let failure = race.find_failure(0..100).unwrap().expect("a seat is sold twice");
     assert_eq!(race.run(failure.seed).unwrap(), failure);
     let explanation = race.explain(failure.seed).unwrap();
-    assert!(
-        explanation.contains("needs 1 stall") && explanation.contains(" at program+0x"),
-        "{explanation}"
-    );
+    assert!(explanation.contains("needs 1 stall"), "{explanation}");
+    assert!(explanation.contains(" at program+0x"), "{explanation}");
     assert!(race.explain(0).unwrap_err().to_string().contains("seed 0 passes"));
 }
 
@@ -165,7 +165,8 @@ int main(void) {
 
     directory.write("commands", "disassemble never_called");
     let code = run_tool(&directory, "gdb -batch -x commands program cores/seed-1.1000.core");
-    assert!(code.contains("<counter>") && !code.contains("int3"), "{code}");
+    assert!(code.contains("<counter>"), "{code}");
+    assert!(!code.contains("int3"), "{code}");
 }
 
 #[test]
@@ -270,7 +271,7 @@ int main(void) {
     let Some(directory) = compiled(SOURCE, "-O0") else { return };
     let report = directory.run("exec --seeds 300 -- ./program");
     if report.stderr.contains("no hardware breakpoints") {
-        return;
+        return skip("this host has no hardware breakpoints");
     }
     let text = report.exits_with(1).stderr;
     assert!(
@@ -296,12 +297,11 @@ client.tool.requests.ping = ["true"]
 
     let path = failure["scenario"].as_str().unwrap();
     let scenario = directory.read(path);
-    assert!(
-        scenario.contains("ListedStall(1, ") && !scenario.contains("ThreadStalls"),
-        "{scenario}"
-    );
+    assert!(scenario.contains("ListedStall(1, "), "{scenario}");
+    assert!(!scenario.contains("ThreadStalls"), "{scenario}");
     let story = directory.run(&format!("replay test.toml {path}")).exits_with(1).stdout;
-    assert!(story.contains(" in book at ") && story.contains("program.c:"), "{story}");
+    assert!(story.contains(" in book at "), "{story}");
+    assert!(story.contains("program.c:"), "{story}");
 
     directory.edit("test.toml", "command =", "breakpoints = false, command =");
     let without = directory.run(&format!("replay test.toml {path}")).exits_with(0);
