@@ -309,6 +309,7 @@ impl System for Adapter {
         context.thread_order = setup.thread_order;
         context.min_sleep = Duration::from_micros(setup.min_sleep_us);
         context.host_reads = setup.host_reads.clone();
+        context.wait_loops = Some(setup.wait_loops.clone());
         context.exports = setup.checks.exports.clone();
         context.prefix_cache = setup.prefix_cache.clone();
         context.cpu_time = role.program.is_some().then(|| setup.checks.cpu_time.clone());

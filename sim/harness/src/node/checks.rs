@@ -25,7 +25,7 @@ use crate::{
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
-    record::cpu_time::CpuLedger,
+    record::{cpu_time::CpuLedger, wait_loops::WaitLoops},
     run::{LIVENESS, RUNAWAY, STEP_LIMIT},
     util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
@@ -114,6 +114,8 @@ pub(crate) struct Checks {
     /// Each run replaces this with its own.
     pub(crate) progress: Arc<Progress>,
     pub(crate) cpu_time: CpuLedger,
+    /// The loops that the rehearsal has learned, with which each generated plan begins.
+    pub(crate) wait_loops: WaitLoops,
     pub(crate) has_prefix_cache: bool,
     /// The smallest cluster that shrinking may try.
     pub(crate) min_nodes: u32,
@@ -158,6 +160,7 @@ impl Checks {
             step_timeout: Duration::from_secs(5),
             progress: Arc::default(),
             cpu_time: CpuLedger::default(),
+            wait_loops: WaitLoops::default(),
             has_prefix_cache: true,
             min_nodes: 3,
             flags: Vec::new(),

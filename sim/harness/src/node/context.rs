@@ -27,7 +27,7 @@ use crate::{
         site::Site,
         topology::NodeId,
     },
-    record::{cpu_time::CpuLedger, host_reads::HostReads},
+    record::{cpu_time::CpuLedger, host_reads::HostReads, wait_loops::WaitLoops},
     util::{
         panics::{describe_panic, forget_panics},
         random::{Random, derive_seed},
@@ -133,6 +133,7 @@ pub(crate) struct Context {
     /// The seed that replaces `process_seed` after a shared boot.
     pub(crate) seed_after_boot: Option<u64>,
     pub(crate) host_reads: Option<HostReads>,
+    pub(crate) wait_loops: Option<WaitLoops>,
     pub(crate) exports: Option<Arc<Exports>>,
     /// The faults within the node that are active in this step.
     pub(crate) conditions: Conditions,
@@ -183,6 +184,7 @@ impl Context {
             cpu_time: None,
             seed_after_boot: None,
             host_reads: None,
+            wait_loops: None,
             exports: None,
             conditions: Conditions::default(),
             listed_stalls: Vec::new(),

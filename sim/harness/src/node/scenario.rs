@@ -23,7 +23,10 @@ use crate::{
         prefix_cache::CacheAccess,
         topology::{RoleSize, Topology},
     },
-    record::host_reads::HostReads,
+    record::{
+        host_reads::HostReads,
+        wait_loops::{self, MAX_WAIT_LOOPS, WaitLoops},
+    },
     util::text::count,
 };
 
@@ -143,6 +146,10 @@ pub(crate) struct Cluster {
     /// The number of the order in which the threads of programs run. The seed's own is 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) thread_order: u64,
+    /// The loops in which threads are preempted after some rounds.
+    #[serde(default, with = "wait_loops", skip_serializing_if = "WaitLoops::is_empty")]
+    #[derive_where(skip)]
+    pub(crate) wait_loops: WaitLoops,
     /// Where programs record the files of the host that they read. Only the replay of a file needs that.
     #[serde(skip)]
     #[derive_where(skip)]
@@ -204,6 +211,7 @@ impl Cluster {
             is_probe: false,
             programs: checks.fingerprints(),
             thread_order: 0,
+            wait_loops: checks.wait_loops.clone(),
             host_reads: None,
             prefix_cache: None,
             is_rehearsal: false,
@@ -311,6 +319,7 @@ impl Setup for Cluster {
         within("cluster.revision", self.revision, 0..=REVISION)?;
         within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
         within("cluster.min_sleep_us", self.min_sleep_us, 0..=1_000_000)?;
+        within("the number of wait loops", self.wait_loops.lines().len(), 0..=MAX_WAIT_LOOPS)?;
         self.check_roles()?;
         if self.roles.is_empty() {
             within("the number of changes", changes, 0..=0)?;

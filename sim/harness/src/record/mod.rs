@@ -4,3 +4,4 @@ pub(crate) mod cpu_time;
 pub mod history;
 pub(crate) mod host_reads;
 pub mod tally;
+pub(crate) mod wait_loops;

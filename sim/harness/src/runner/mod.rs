@@ -32,6 +32,7 @@ use crate::{
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
     platform::{
+        exports::Collected,
         limits::{LARGEST_MESSAGE, MAX_EFFECTS, TRAFFIC},
         prefix_cache::{CacheAccess, CacheScope},
         role_site::RoleSite,
@@ -167,6 +168,25 @@ impl Runner {
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_here(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
+        if !plan.cluster.checks.run_settings().may_diverge {
+            return self.attempt(plan, seed, keep_text);
+        }
+
+        // Only the runs that precede a sweep teach others, so that no seed depends on an earlier one.
+        if !plan.cluster.is_rehearsal && !plan.cluster.is_probe {
+            plan.cluster.wait_loops = plan.cluster.wait_loops.fork();
+        }
+        plan.cluster.wait_loops.attempt(|| {
+            if let Some(exports) = &plan.cluster.checks.exports {
+                *exports.collected() = Collected::default();
+            }
+            self.attempt(plan.clone(), seed, keep_text)
+        })
+    }
+
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    fn attempt(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
+        let known_loops = plan.cluster.wait_loops.lines().len();
         let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
         progress.attach();
         plan.cluster.checks.progress = progress.clone();
@@ -192,6 +212,10 @@ impl Runner {
         let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
         if let Some(before) = cpu_before {
             origin.plan.cluster.checks.cpu_time.add_run(thread_cpu() - before);
+        }
+
+        if origin.plan.cluster.wait_loops.lines().len() > known_loops {
+            return verdict;
         }
 
         if let Some(violation) = &mut verdict.violation

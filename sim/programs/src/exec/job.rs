@@ -17,6 +17,7 @@ use harness::{
 };
 
 use super::{
+    attempts::Attempts,
     outcome::{Ending, Output},
     schedule::{MAX_STALLS, Schedule},
 };
@@ -84,8 +85,11 @@ impl Job {
         sink: Sink<'_>,
     ) -> Result<Run, String> {
         // The supervisor unwinds with a violation if it loses control of a process.
-        let outcome =
-            catch_unwind(AssertUnwindSafe(|| self.run_to_end(schedule, observation, input, sink)));
+        let mut attempts = Attempts::new(input);
+        let loops = attempts.loops.clone();
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            loops.attempt(|| self.run_to_end(schedule, observation, &mut attempts, sink))
+        }));
         outcome.unwrap_or_else(|panic| match panic.downcast::<Violation>() {
             Ok(violation) => Err(violation.what),
             Err(panic) => resume_unwind(panic),
@@ -97,13 +101,14 @@ impl Job {
         machine: &Machine<'_>,
         schedule: &Schedule,
         observation: &Observation,
-        input: Input,
+        attempts: &Attempts,
     ) -> Result<Supervisor, String> {
         self.copy.tree.install(machine.volume(), "")?;
 
         let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
-        launch.mode = Mode::Command(input);
+        launch.mode = Mode::Command(attempts.rewound_input());
+        launch.wait_loops = attempts.loops.clone();
         launch.cores = schedule.cores();
         launch.core_prefix = observation.core_prefix(schedule.seed);
         launch.host_paths.extend(self.copy.shown.iter().filter_map(|it| temporary_entry(it)));
@@ -137,17 +142,19 @@ impl Job {
         &self,
         schedule: &Schedule,
         observation: &Observation,
-        input: Input,
+        attempts: &mut Attempts,
         sink: Sink<'_>,
     ) -> Result<Run, String> {
         let seed = schedule.seed;
         let mut host = LoneMachine::new(HOST_NAME, seed);
-        let mut supervisor = self.start(&host.machine(), schedule, observation, input)?;
+        let mut supervisor = self.start(&host.machine(), schedule, observation, attempts)?;
+        let known_loops = attempts.loops.lines().len();
 
         let mut not_checked = Vec::new();
         let mut stalls = Vec::new();
         let mut notes = VecDeque::new();
         let mut hash = 0;
+        let mut steps = 0;
         let ending = loop {
             if observation.is_cancelled.load(Ordering::Relaxed) {
                 return Err("the run was cancelled".into());
@@ -155,6 +162,16 @@ impl Job {
 
             let machine = host.machine();
             let mut step = supervisor.run(machine.uptime(), machine.now(), observation.traces);
+            if step.failure.is_some() && attempts.loops.lines().len() > known_loops {
+                return Err("the attempt was abandoned".into());
+            }
+
+            steps += 1;
+            if !attempts.is_new(steps) {
+                step.events.clear();
+                step.cores.clear();
+            }
+
             hash = step.digest.unwrap_or(hash);
             not_checked.append(&mut step.gaps);
             stalls.extend(step.stalls.drain(..).take(MAX_STALLS - stalls.len()));

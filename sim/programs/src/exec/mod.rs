@@ -12,6 +12,7 @@
 //! # Ok::<(), programs::exec::Error>(())
 //! ```
 
+mod attempts;
 mod command;
 pub(crate) mod job;
 mod outcome;

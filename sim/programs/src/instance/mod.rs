@@ -380,6 +380,7 @@ impl<S: Spec> Guest for Instance<S> {
         launch.scheduler_seed = machine.scheduler_seed();
         launch.min_sleep = machine.min_sleep();
         launch.host_reads = machine.host_reads();
+        launch.wait_loops = machine.wait_loops();
         launch.prefix_cache = machine.prefix_cache();
         launch.core_prefix = machine.exports().and_then(|it| it.core_prefix(machine.id(), &name));
         launch.cpu_account = machine.cpu_account();

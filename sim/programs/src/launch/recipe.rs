@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use harness::guest::{InodeKind, ROOT, Volume};
+use harness::guest::{InodeKind, ROOT, Volume, WaitLoops};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::placeholders::View;
@@ -240,6 +240,7 @@ impl Recipe {
             cpu_account: None,
             core_prefix: None,
             lookups: None,
+            wait_loops: WaitLoops::default(),
             read_only: self.code().cloned().collect(),
             accepts_assertions: self.accepts_assertions,
             mode: Mode::Server,

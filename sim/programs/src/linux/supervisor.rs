@@ -14,7 +14,7 @@ use super::{
     kernel::{
         file::pipe::Pipe,
         state::Kernel,
-        threads::{process::INIT_ID, scheduler::QUANTUM_NS},
+        threads::{process::INIT_ID, scheduler::QUANTUM_NS, wait_loops::KnownLoops},
     },
     platform::{Binding, Tracee},
     syscalls::dispatch::TABLE,
@@ -39,6 +39,8 @@ impl Supervisor {
     ) -> Result<Self, Violation> {
         let binding = Binding::acquire();
         let mut kernel = Kernel::new(launch, volume, network);
+        kernel.threads.known_loops = KnownLoops::of(&launch.wait_loops)
+            .map_err(|error| Violation::new(CONFIGURATION, error))?;
         kernel.recorder.set_mode(&launch.mode);
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
         kernel.recorder.core_prefix.clone_from(&launch.core_prefix);

@@ -1,6 +1,8 @@
 //! What a node and the supervisor of its processes exchange.
 
+mod fields;
 pub(crate) mod stall;
+pub(crate) mod wait_loop;
 
 use std::{
     cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, path::PathBuf,
@@ -9,7 +11,7 @@ use std::{
 
 use harness::{
     NodeId, Violation,
-    guest::{CpuAccount, HostReads, PrefixCache},
+    guest::{CpuAccount, HostReads, PrefixCache, WaitLoops},
 };
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +90,8 @@ pub(crate) struct Launch {
     /// Where it records the files of the host that it reads, if anywhere.
     pub(crate) host_reads: Option<HostReads>,
     pub(crate) lookups: Option<Lookups>,
+    /// The loops that the run knows. If the program meets another, it adds that and fails, and the run must start again.
+    pub(crate) wait_loops: WaitLoops,
     pub(crate) prefix_cache: Option<PrefixCache>,
     pub(crate) cpu_account: Option<CpuAccount>,
     /// With this, a signal that dumps core writes `PREFIX.PID.core`, and the prefix cache is not used.

@@ -6,14 +6,13 @@
 //! address=0x7fffe1012345 steps=12 pass=7 us=64000
 //! ```
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
 
-use harness::low_level::text::quoted;
+use super::fields::Fields;
 
 /// The name of the call from which a new thread returns.
 pub(crate) const START: &str = "start";
 
-const MAX_SHOWN_CHARS: usize = 160;
 const MAX_PASS: u64 = 1_000_000;
 const MAX_STEPS: u64 = 10_000;
 const MAX_LENGTH_US: u64 = 3_600_000_000;
@@ -85,67 +84,33 @@ impl fmt::Display for Stall {
     }
 }
 
-/// The fields of a line that have not been read yet.
-struct Fields<'a>(BTreeMap<String, &'a str>);
-
-impl Fields<'_> {
-    fn number(&mut self, name: &str, min: u64, max: u64) -> Result<Option<u64>, String> {
-        let Some(text) = self.0.remove(name) else { return Ok(None) };
-        let number = match text.to_ascii_lowercase().strip_prefix("0x") {
-            Some(digits) => u64::from_str_radix(digits, 16),
-            None => text.parse(),
-        };
-
-        let number = number.ok().filter(|number| (min..=max).contains(number));
-        number.map(Some).ok_or(format!("`{name}` must be a number from {min} to {max}"))
+fn read_place(fields: &mut Fields<'_>) -> Result<Place, String> {
+    if let Some(name) = fields.text("call") {
+        return Ok(Place::Call(name.to_ascii_lowercase()));
+    }
+    if let Some(module) = fields.text("module") {
+        let offset = fields.number("offset", 0, u32::MAX.into())?.ok_or("`offset` is missing")?;
+        return Ok(Place::Instruction { module: module.into(), offset });
     }
 
-    fn place(&mut self) -> Result<Place, String> {
-        if let Some(name) = self.0.remove("call") {
-            return Ok(Place::Call(name.to_ascii_lowercase()));
-        }
-        if let Some(module) = self.0.remove("module") {
-            let offset = self.number("offset", 0, u32::MAX.into())?.ok_or("`offset` is missing")?;
-            return Ok(Place::Instruction { module: module.into(), offset });
-        }
-
-        let address = self.number("address", 1, i64::MAX as u64)?;
-        let address = address.ok_or("it needs a `call`, a `module` or an `address`")?;
-        Ok(Place::Generated { address, steps: self.number("steps", 0, MAX_STEPS)?.unwrap_or(0) })
-    }
-
-    fn into_stall(mut self) -> Result<Stall, String> {
-        let stall = Stall {
-            thread: self.number("thread", 0, u32::MAX.into())?,
-            place: self.place()?,
-            after_calls: self.number("after_calls", 0, u64::MAX)?.unwrap_or(0),
-            pass: self.number("pass", 1, MAX_PASS)?.unwrap_or(1),
-            length_us: self.number("us", 1, MAX_LENGTH_US)?.ok_or("`us` is missing")?,
-        };
-
-        match self.0.keys().next() {
-            Some(name) => Err(format!("the field {} does not belong there", quoted(name))),
-            None => Ok(stall),
-        }
-    }
+    let address = fields.number("address", 1, i64::MAX as u64)?;
+    let address = address.ok_or("it needs a `call`, a `module` or an `address`")?;
+    Ok(Place::Generated { address, steps: fields.number("steps", 0, MAX_STEPS)?.unwrap_or(0) })
 }
 
 impl FromStr for Stall {
     type Err = String;
 
     fn from_str(line: &str) -> Result<Self, String> {
-        let shown: String = line.chars().take(MAX_SHOWN_CHARS).collect();
-        let invalid = |cause: &str| format!("the stall {shown:?} is invalid: {cause}");
-
-        let mut fields = BTreeMap::new();
-        for word in line.split_whitespace() {
-            let (name, value) =
-                word.split_once('=').ok_or_else(|| invalid("each word must be NAME=VALUE"))?;
-            if fields.insert(name.to_ascii_lowercase(), value).is_some() {
-                return Err(invalid("it has a field twice"));
-            }
-        }
-        Fields(fields).into_stall().map_err(|cause| invalid(&cause))
+        Fields::parse(line, "stall", |fields| {
+            Ok(Self {
+                thread: fields.number("thread", 0, u32::MAX.into())?,
+                place: read_place(fields)?,
+                after_calls: fields.number("after_calls", 0, u64::MAX)?.unwrap_or(0),
+                pass: fields.number("pass", 1, MAX_PASS)?.unwrap_or(1),
+                length_us: fields.number("us", 1, MAX_LENGTH_US)?.ok_or("`us` is missing")?,
+            })
+        })
     }
 }
 

@@ -8,3 +8,4 @@ mod disk;
 mod network;
 mod nondeterminism;
 mod probe;
+mod time;

@@ -21,6 +21,7 @@ use crate::{
         cpu_time::{CpuAccount, Phase},
         history::Outcome,
         host_reads::HostReads,
+        wait_loops::WaitLoops,
     },
     util::{random::derive_seed, text::one_line},
 };
@@ -102,6 +103,11 @@ impl Machine<'_> {
     /// Returns where to record the files of the host that it reads, if this run needs them.
     pub fn host_reads(&self) -> Option<HostReads> {
         self.context.host_reads.clone()
+    }
+
+    /// Returns the loops that the run knows. It starts again if a guest adds one.
+    pub fn wait_loops(&self) -> WaitLoops {
+        self.context.wait_loops.clone().unwrap_or_default()
     }
 
     /// Returns the monotonic clock, as the time since the process started.

@@ -38,6 +38,7 @@ pub use crate::{
     record::{
         cpu_time::{CpuAccount, Phase},
         host_reads::HostReads,
+        wait_loops::WaitLoops,
     },
 };
 

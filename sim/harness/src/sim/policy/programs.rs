@@ -16,6 +16,7 @@ use crate::{
         cpu_time::CpuLedger,
         host_reads::HostReads,
         tally::{Tally, Topic},
+        wait_loops::WaitLoops,
     },
     run::Verdict,
     runner::{Runner, director::probe::RECOVERY_US},
@@ -44,6 +45,7 @@ impl Policy for ProgramPolicy<'_> {
     fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
         let mut sim = self.sim.clone();
         sim.checks.cpu_time = CpuLedger::default();
+        sim.checks.wait_loops = WaitLoops::default();
         if sim.checks.has_role_for(Purpose::Script) {
             return Ok(sim);
         }

@@ -88,7 +88,7 @@ fn load_or_prepare(
     };
 
     let name = &view.hosts[view.node as usize - 1];
-    let launch = recipe.launch(view, xxh3_64(name.as_bytes()), false)?;
+    let mut launch = recipe.launch(view, xxh3_64(name.as_bytes()), false)?;
     let inputs = (
         &recipe.setup,
         view.node,
@@ -105,7 +105,8 @@ fn load_or_prepare(
     if std::io::stderr().is_terminal() {
         print_stderr(&format!("setting up {name}"));
     }
-    let disk = prepare(recipe, view, launch, node)?;
+    let loops = launch.wait_loops.clone();
+    let disk = loops.attempt(|| prepare(recipe, view, &mut launch, node))?;
 
     // A cache that cannot be written only costs time.
     if let Some(cache) = cache {
@@ -118,7 +119,7 @@ fn load_or_prepare(
 fn prepare(
     recipe: &Recipe,
     view: View<'_>,
-    mut launch: Launch,
+    launch: &mut Launch,
     node: &Machine<'_>,
 ) -> Result<PreparedDisk, String> {
     let mut host = LoneMachine::preceding(node, launch.seed, TIME_LIMIT);
@@ -130,7 +131,7 @@ fn prepare(
     launch.cpu_account = node.cpu_account();
     launch.host_reads = Some(HostReads::default());
     let mut supervisor =
-        Supervisor::start(&launch, volume.clone(), host.machine().network().clone())
+        Supervisor::start(launch, volume.clone(), host.machine().network().clone())
             .map_err(|violation| violation.what)?;
 
     let mut reports = Reports::default();

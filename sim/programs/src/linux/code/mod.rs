@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`functions`], [`go`] | The bounds of functions, in tables that stripping leaves |
 //! | [`points`] | The instructions before which a thread may stall |
+//! | [`stores`](mod@stores) | The memory that an instruction writes |
 //! | [`symbols`], [`unwind`] | The frames of a stack, with their source lines |
 
 mod elf;
@@ -11,12 +12,14 @@ mod functions;
 mod go;
 mod points;
 mod runtime;
+mod stores;
 mod symbols;
 mod unwind;
 
 pub(crate) use self::{
     points::{Analysis, Group, Point, PointKind, is_steppable},
     runtime::is_runtime_library,
+    stores::{AddressRegisters, stores},
     symbols::{Frame, Symbols},
     unwind::FrameRegisters,
 };

@@ -10,10 +10,18 @@ use libc::clockid_t;
 
 use crate::linux::abi::{ClockKind, Time, TimerSetting};
 
-/// How late a timeout fires, as on Linux.
+/// How late a short timeout fires, as on Linux.
 pub(crate) const TIMER_SLACK_NS: u64 = 50_000;
+/// A longer one is later by a part of its length, as Linux's `poll` is, up to a limit. That also stands for the computing around it.
+const LENGTH_PER_LATENCY: u64 = 200;
+const MAX_FURTHER_LATENCY_NS: u64 = 1_000_000;
 /// How stale the time in the vDSO may be. It is below the slack, so no timeout seems early.
 const MAX_LAG_NS: u64 = 16_000;
+
+/// Returns how late a timeout or a timer of some length fires.
+pub(crate) fn latency_of(length: u64) -> u64 {
+    TIMER_SLACK_NS + (length / LENGTH_PER_LATENCY).min(MAX_FURTHER_LATENCY_NS)
+}
 
 /// The state of the clocks at one moment.
 #[derive(Clone, Copy)]
@@ -21,6 +29,15 @@ pub(crate) struct Reading {
     uptime: u64,
     /// The wall clock at uptime zero.
     epoch: u64,
+}
+
+impl Reading {
+    /// Moves it to an uptime, and returns whether that is later.
+    pub(crate) fn advance_to(&mut self, uptime: u64) -> bool {
+        let is_later = uptime > self.uptime;
+        self.uptime = self.uptime.max(uptime);
+        is_later
+    }
 }
 
 /// The expiries of a timer that is being armed.
@@ -40,6 +57,8 @@ pub(crate) struct Timer {
     deadline: Option<u64>,
     period: u64,
     lateness: u64,
+    /// The time from an expiry until it takes effect.
+    latency: u64,
     expiries: u64,
 }
 
@@ -52,8 +71,9 @@ impl Timer {
         self.expiries
     }
 
+    /// Returns the time until its next expiry. One that is overdue must not look disarmed, even in microseconds.
     pub(crate) fn remaining(self, clock: &Clock) -> u64 {
-        self.deadline.map_or(0, |deadline| deadline.saturating_sub(clock.now()))
+        self.deadline.map_or(0, |deadline| deadline.saturating_sub(clock.now()).max(1_000))
     }
 
     pub(crate) fn setting<const UNIT_NS: u64>(self, clock: &Clock) -> TimerSetting<UNIT_NS> {
@@ -67,15 +87,23 @@ impl Timer {
     pub(crate) fn arm(&mut self, clock: &mut Clock, schedule: Schedule) -> Self {
         let Schedule { delay, period, lateness } = schedule;
         let before = *self;
-        self.deadline = (delay > 0).then(|| clock.wake_at(clock.now() + delay));
+        self.deadline = (delay > 0).then(|| clock.now() + delay);
+        self.latency = if lateness > 0 { 0 } else { latency_of(delay) };
         self.period = if delay > 0 { period } else { 0 };
         self.lateness = lateness;
+        self.note_deadline(clock);
         before
+    }
+
+    fn note_deadline(&self, clock: &mut Clock) {
+        if let Some(deadline) = self.deadline {
+            clock.wake_at(deadline + self.latency);
+        }
     }
 
     /// Moves it past the present, and returns whether it has expired.
     pub(crate) fn fire(&mut self, clock: &mut Clock) -> bool {
-        let due = self.deadline.filter(|deadline| *deadline <= clock.now());
+        let due = self.deadline.filter(|deadline| deadline + self.latency <= clock.now());
         if let Some(deadline) = due {
             // A timer without a period expires once.
             let lateness = std::mem::take(&mut self.lateness);
@@ -83,11 +111,10 @@ impl Timer {
             self.deadline =
                 overruns.map(|overruns| deadline + (overruns + 1) * self.period - lateness);
             self.expiries += overruns.unwrap_or(0) + 1;
+            self.latency = latency_of(self.period);
         }
 
-        if let Some(deadline) = self.deadline {
-            clock.wake_at(deadline);
-        }
+        self.note_deadline(clock);
         due.is_some()
     }
 }
@@ -123,6 +150,12 @@ impl Clock {
             Ok(ClockKind::Wall) => self.reading.epoch + self.now(),
             _ => self.monotonic_start + self.now(),
         }
+    }
+
+    /// Returns the timeout that ends at a time on a clock. If that has passed by less than the slack, a thread still waits, as on Linux.
+    pub(crate) fn timeout_until(&self, clock: clockid_t, time: u64) -> u64 {
+        let now = self.read(clock);
+        time.saturating_sub(now).max((time.saturating_add(TIMER_SLACK_NS) > now).into())
     }
 
     pub(crate) fn reading(&self) -> Reading {

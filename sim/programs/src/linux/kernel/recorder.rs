@@ -93,13 +93,8 @@ impl Recorder {
         }
     }
 
-    pub(crate) fn trace_preemption(&mut self, thread: Id, instruction: u64, is_computing: bool) {
+    pub(crate) fn trace_preemption(&mut self, thread: Id, cause: &str, instruction: u64) {
         if self.traces {
-            let cause = if is_computing {
-                "loops without a call, and its state does not repeat"
-            } else {
-                "spins"
-            };
             self.trace(format!("thread {thread}: {cause}; it is preempted at {instruction:#x}"));
         }
     }

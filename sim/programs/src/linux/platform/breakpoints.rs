@@ -18,7 +18,7 @@ pub(crate) type DebugRegisters = [u64; 4];
 const CONTROL_REGISTER: usize = 7;
 /// The number of patches in one page from which it is read and written at once.
 const MIN_BULK_PATCHES: usize = 3;
-const MAX_INSTRUCTION_BYTES: usize = 15;
+pub(super) const MAX_INSTRUCTION_BYTES: usize = 15;
 
 /// The change of one byte of code. It is left out if the program has another byte there.
 #[derive(Clone, Copy, Hash)]

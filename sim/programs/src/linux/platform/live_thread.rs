@@ -16,14 +16,16 @@ use super::{
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
     loaded_program::{LoadedProgram, prepare_program},
+    loop_heads,
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
-    spin::{MAX_TICKS, STEPPING_FLAGS, settle_in_cycle, start_ticks},
+    spin::{MAX_TICKS, STEPPING_FLAGS, is_full_search, settle_in_cycle, start_ticks},
     vdso,
 };
-use crate::linux::abi::{
-    Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string,
+use crate::{
+    linux::abi::{Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string},
+    supervision::wait_loop::LoopHead,
 };
 
 /// The signals that an instruction of the thread itself can cause.
@@ -43,20 +45,27 @@ pub(crate) enum Trap {
     Breakpoint { address: u64, r14: u64 },
     /// It has reached the address in one of its debug registers.
     DebugRegister(u64),
-    /// It waits in a cycle, or else has computed for too long. Only the first stops at the same place in every run.
-    Spin { instruction: u64, is_computing: bool },
+    /// It waits in a cycle, and has stopped at the same instruction as in every run.
+    Spin { instruction: u64 },
+    /// It has made no call for long, and has stopped at a random instruction. It may be in a loop with this head.
+    Computation { instruction: u64, head: Option<LoopHead> },
 }
 
 /// The conditions under which a thread runs its own code.
-#[derive(Clone, Copy, Hash)]
+#[derive(Clone, Hash)]
 pub(crate) struct Resumption {
-    /// The value of the time-stamp counter.
+    /// The value of the time-stamp counter, unless the vDSO has shown a later uptime.
     pub(crate) counter: u64,
     pub(crate) cores: u32,
-    /// The first byte of its next instruction, if it must pass the breakpoint there.
+    /// Whether it must pass the breakpoint at its next instruction, and the first byte of that if the breakpoint is a stall's.
+    pub(crate) is_at_breakpoint: bool,
     pub(crate) original: Option<u8>,
     /// They belong to each request, because a snapshot does not keep them.
     pub(crate) debug_registers: DebugRegisters,
+    /// The instructions that have breakpoints during this request.
+    pub(crate) loop_heads: Vec<LoopHead>,
+    /// Whether the head of a long loop is wanted.
+    pub(crate) seeks_head: bool,
 }
 
 /// A real thread. It is stopped, except within [`run`](Self::run).
@@ -203,9 +212,13 @@ impl LiveThread {
     /// Runs the thread up to its next trap. If its present call has no result, the real kernel makes it first.
     pub(super) fn run(&mut self, resumption: &Resumption) -> Trap {
         self.prepare_to_run(resumption.debug_registers);
+        let removals = loop_heads::arm(self.thread, &resumption.loop_heads);
 
-        let passage =
-            resumption.original.map(|byte| step_over(self.thread, self.registers.rip, byte));
+        let next = self.registers.rip;
+        let head =
+            removals.iter().find(|patch| resumption.is_at_breakpoint && patch.address == next);
+        let original = resumption.original.or(head.map(|patch| patch.to));
+        let passage = original.map(|byte| step_over(self.thread, next, byte));
         let mut fault = passage.and_then(Result::err);
         let trap = loop {
             let stop = fault.take().unwrap_or_else(|| self.thread.resume(None));
@@ -213,6 +226,8 @@ impl LiveThread {
                 break trap;
             }
         };
+
+        apply_all(self.thread, &removals);
 
         // A thread that faults without end must still be preempted.
         if !matches!(trap, Trap::Fault { .. }) {
@@ -241,24 +256,38 @@ impl LiveThread {
                 Some(Trap::Call)
             }
             // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
-            Stop::Signal(TICK) => {
-                self.tick().unwrap_or_else(|other| self.trap_at(other, resumption))
-            }
+            Stop::Signal(TICK) => self
+                .tick(resumption.seeks_head)
+                .unwrap_or_else(|other| self.trap_at(other, resumption)),
             Stop::Signal(signal) => self.trap_at_signal(signal, resumption),
             other => lost_control(format_args!("it has stopped with {other:?}")),
         }
     }
 
-    fn tick(&mut self) -> Result<Option<Trap>, Stop> {
+    fn tick(&mut self, seeks_head: bool) -> Result<Option<Trap>, Stop> {
         self.ticks += 1;
-
-        let is_computing = self.ticks == MAX_TICKS;
-        if !is_computing && !settle_in_cycle(self.thread, self.ticks)? {
-            return Ok(None);
+        if settle_in_cycle(self.thread, self.ticks)? {
+            return Ok(Some(Trap::Spin { instruction: self.stop_here() }));
         }
 
+        // A loop with a PAUSE surely waits. Any other may only compute, and is left alone for longer.
+        let is_overdue = self.ticks >= MAX_TICKS;
+        let head = if seeks_head && is_overdue {
+            loop_heads::find_head(self.thread)?
+        } else if seeks_head && is_full_search(self.ticks) {
+            loop_heads::find_pause(self.thread)?
+        } else {
+            None
+        };
+
+        let has_stopped = is_overdue || head.is_some();
+        Ok(has_stopped.then(|| Trap::Computation { instruction: self.stop_here(), head }))
+    }
+
+    /// Takes the real registers as those with which the thread resumes, and returns the address of its next instruction.
+    fn stop_here(&mut self) -> u64 {
         self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
-        Ok(Some(Trap::Spin { instruction: self.registers.rip, is_computing }))
+        self.registers.rip
     }
 
     fn trap_at_signal(&mut self, signal: Signal, resumption: &Resumption) -> Option<Trap> {
@@ -268,7 +297,7 @@ impl LiveThread {
             && let Some(emulated) = emulate_instruction(
                 self.thread,
                 &mut registers,
-                resumption.counter,
+                resumption.counter.max(self.shown_uptime()),
                 resumption.cores,
             )
         {
@@ -316,7 +345,7 @@ impl LiveThread {
     pub(super) fn step_within(&mut self, ranges: &[Range<u64>], steps: u64) {
         self.prepare_to_run(DebugRegisters::default());
         step_within(self.thread, ranges, steps);
-        self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
+        self.stop_here();
     }
 }
 
@@ -398,11 +427,16 @@ impl LiveThread {
     }
 
     /// Sets the clocks that its process reads without a call, by their ids and in nanoseconds.
-    pub(super) fn publish_clocks(&self, clocks: [u64; vdso::CLOCKS]) {
-        // The count of reads begins at one, so that no read repeats the result of a system call.
-        if self.write(vdso::DATA, vdso::Data { reads: 1, clocks }.as_bytes()).is_err() {
+    pub(super) fn publish_clocks(&self, uptime: u64, clocks: [u64; vdso::CLOCKS]) {
+        let data = vdso::Data { next_read: 1, uptime, clocks };
+        if self.write(vdso::DATA, data.as_bytes()).is_err() {
             lost_control("it has unmapped the vDSO");
         }
+    }
+
+    /// Returns the uptime to which the reads of those clocks have moved them.
+    pub(super) fn shown_uptime(&self) -> u64 {
+        vdso::shown_uptime(self.thread)
     }
 
     /// Makes a file the [`REAL_DESCRIPTOR`] of its process.

@@ -17,6 +17,7 @@ mod instructions;
 mod launch;
 mod live_thread;
 mod loaded_program;
+mod loop_heads;
 mod processes;
 mod ptrace;
 mod seccomp;

@@ -1,41 +1,41 @@
 //! Threads that wait for each other without a system call, as Go's sweeper does.
 //!
 //! A timer on the program's CPU time interrupts such a thread, at an instruction that depends on real time. The supervisor then
-//! steps it. If its registers and its memory repeat, it would loop forever, so neither the moment nor the number of rounds has
-//! left a trace. Stepping on to the least state of the cycle makes the preemption deterministic.
+//! steps it. If its registers and the memory that it writes repeat, it would loop forever, so neither the moment nor the number of rounds
+//! has left a trace. Stepping on to the least state of the cycle makes the preemption deterministic.
+//!
+//! A loop whose state does not repeat is left to [`loop_heads`](super::loop_heads).
 
 use std::{
     collections::BTreeMap,
-    ops::Range,
-    os::unix::fs::FileExt as _,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes as _;
 
 use super::{
-    breakpoints::breakpoint_kind,
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK, lost_control},
+    breakpoints::{MAX_INSTRUCTION_BYTES, breakpoint_kind},
+    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK},
 };
-use crate::linux::abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval};
+use crate::linux::{
+    abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval},
+    code::{AddressRegisters, stores},
+};
 
 /// The period of the timer, in CPU time.
 const TICK_NS: u64 = 4_000_000;
-/// The CPU time without a call after which a thread is preempted, even if its state does not repeat.
+/// The CPU time without a call after which a thread stops, even if its state does not repeat.
 pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;
 pub(super) const MAX_TICKS: u32 = (MAX_COMPUTING_SECONDS * SECOND_NS / TICK_NS) as u32;
-/// The maximum number of instructions in a cycle. Stepping is slow, so only the search at one late tick finds long ones.
-const MAX_CYCLE: usize = 1_000;
-const MAX_LONG_CYCLE: usize = 20_000;
-const LONG_SEARCH_TICK: u32 = 256;
-/// The first tick of a turn at which unknown code is searched. The next searches come at the powers of two.
-const FIRST_SEARCH_TICK: u32 = 8;
+/// The maximum number of instructions in a cycle.
+pub(super) const MAX_CYCLE: usize = 1_000;
+/// The first tick of a turn at which a search has that length. A tick lasts as long as 200 steps, so searches take about a twentieth of
+/// the time of code that only computes.
+const FULL_SEARCH_TICK: u32 = 64;
+const STEPS_PER_TICK: usize = 16;
 const MAX_KNOWN_INSTRUCTIONS: usize = 16_384;
-/// The number of pages that are hashed at once.
-const CHUNK_PAGES: u64 = 256;
 /// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
 pub(super) const STEPPING_FLAGS: u64 = 0x1_0100;
 
@@ -47,7 +47,7 @@ pub(super) fn start_ticks(thread: RealThread, base: &Registers) -> Result<(), Er
 }
 
 /// Executes one instruction and returns the registers after it, unless the thread stops for another reason.
-fn step(thread: RealThread) -> Result<Registers, Stop> {
+pub(super) fn step(thread: RealThread) -> Result<Registers, Stop> {
     loop {
         match thread.step() {
             Stop::Signal(Signal::SIGTRAP) if breakpoint_kind(thread.signal_code()).is_none() => {
@@ -80,51 +80,46 @@ fn state_of(registers: Registers) -> [u64; 18] {
     [frame, rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, r8, r9, r10, r11, r12, r13, r14, r15, flags]
 }
 
-/// Returns the writable mappings of a thread's process.
-fn writable_ranges(thread: RealThread) -> Vec<Range<u64>> {
-    let maps = thread.proc_file("maps");
-    let maps = maps.unwrap_or_else(|error| lost_control(error));
-
-    let parse = |line: &str| {
-        let (addresses, access) = line.split_once(' ')?;
-        let (start, end) = addresses.split_once('-')?;
-        let range = u64::from_str_radix(start, 16).ok()?..u64::from_str_radix(end, 16).ok()?;
-        access.starts_with("rw").then_some(range)
-    };
-    maps.lines().filter_map(parse).collect()
+/// Returns the bytes of the thread's next instruction, which may be the last of its mapping.
+fn next_code(thread: RealThread, address: u64) -> Option<Vec<u8>> {
+    let rest_of_page = (PAGE_BYTES - address % PAGE_BYTES) as usize;
+    thread.read(address, MAX_INSTRUCTION_BYTES).or_else(|_| thread.read(address, rest_of_page)).ok()
 }
 
-/// Hashes everything but the general registers in which a loop could count: the vector registers, and the writable memory.
-fn digest_of(thread: RealThread) -> u64 {
-    /// The bits of an entry of `pagemap` that mark a page as resident or swapped out.
-    const IN_USE: u64 = 0b11 << 62;
-    let pagemap = std::fs::File::open(format!("/proc/{}/pagemap", thread.0)).ok();
+fn address_registers(registers: Registers) -> AddressRegisters {
+    let Registers { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, rip, fs_base, gs_base, .. } = registers;
+    let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = registers;
 
-    let mut digest = xxh3_64_with_seed(&thread.vector_registers(), 0);
-    let mut buffer = vec![0; (CHUNK_PAGES * PAGE_BYTES) as usize];
-    for range in writable_ranges(thread) {
-        for start in range.clone().step_by((CHUNK_PAGES * PAGE_BYTES) as usize) {
-            let pages = CHUNK_PAGES.min((range.end - start) / PAGE_BYTES) as usize;
+    let general = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15];
+    AddressRegisters { instruction: rip, general, fs_base, gs_base }
+}
 
-            // Runtimes reserve far more memory than they use. Without `pagemap` all of it is read.
-            let mut entries = vec![u64::MAX; pages];
-            if let Some(pagemap) = &pagemap {
-                let _ = pagemap.read_exact_at(entries.as_mut_bytes(), 8 * (start / PAGE_BYTES));
-            }
+/// Steps the thread through a round of `length` instructions, and returns whether that has left its registers and its memory as they were.
+fn is_round_idle(thread: RealThread, length: usize) -> Result<bool, Stop> {
+    let first = thread.registers();
+    let vectors = thread.vector_registers();
 
-            let mut address = start;
-            for run in entries.chunk_by(|one, other| (one & IN_USE == 0) == (other & IN_USE == 0)) {
-                let bytes = &mut buffer[..run.len() * PAGE_BYTES as usize];
-                if run[0] & IN_USE != 0 {
-                    // A read that fails midway leaves the same earlier bytes in each digest.
-                    let _ = thread.read_into(address, bytes);
-                    digest = xxh3_64_with_seed(bytes, digest);
-                }
-                address += bytes.len() as u64;
+    // The first value of each byte that the round writes.
+    let mut originals = BTreeMap::new();
+    let mut registers = first;
+    for _ in 0..length {
+        let code = next_code(thread, registers.rip);
+        let Some(stores) = code.and_then(|code| stores(&code, &address_registers(registers)))
+        else {
+            return Ok(false);
+        };
+        for store in stores {
+            let bytes = thread.read(store.start, (store.end - store.start) as usize);
+            for (address, byte) in store.zip(bytes.unwrap_or_default()) {
+                originals.entry(address).or_insert(byte);
             }
         }
+        registers = step(thread)?;
     }
-    digest
+
+    Ok(state_of(registers) == state_of(first)
+        && thread.vector_registers() == vectors
+        && originals.into_iter().all(|(address, byte)| thread.read_value(address) == Ok(byte)))
 }
 
 /// Steps the thread until its general registers and the top of its stack repeat, and returns the states of that cycle.
@@ -152,17 +147,20 @@ fn known_cycles() -> MutexGuard<'static, BTreeMap<u64, usize>> {
     LENGTHS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns whether this tick of a turn has a search of the full length.
+pub(super) fn is_full_search(tick: u32) -> bool {
+    tick >= FULL_SEARCH_TICK && tick.is_power_of_two() || tick == MAX_TICKS
+}
+
 /// Returns the number of steps that are worth a search at this tick of a turn, if any.
 fn search_length(thread: RealThread, tick: u32) -> Option<usize> {
-    match tick {
-        LONG_SEARCH_TICK => Some(MAX_LONG_CYCLE),
-        FIRST_SEARCH_TICK.. => tick.is_power_of_two().then_some(MAX_CYCLE),
-        _ => {
-            // Only a success restores the entry, so ordinary code at this address is stepped once.
-            let address = thread.registers().rip;
-            known_cycles().remove(&address).map(|length| length + 1)
-        }
+    if is_full_search(tick) {
+        return Some(MAX_CYCLE);
     }
+
+    // Only a success restores the entry, so ordinary code at this address is stepped once.
+    let known = known_cycles().remove(&thread.registers().rip).map(|length| length + 1);
+    known.max(matches!(tick, 2 | 8).then_some(tick as usize * STEPS_PER_TICK))
 }
 
 /// Returns whether the thread's state repeats, and if so moves it to the least of its states. The error is a stop that
@@ -172,15 +170,11 @@ pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Sto
     let Some(states) = find_cycle(thread, max_length)? else { return Ok(false) };
 
     // An interpreter's loop repeats its registers too, and counts on the heap. One more round shows that.
-    let digest = digest_of(thread);
-    for _ in &states {
-        step(thread)?;
-    }
-    if state_of(thread.registers()) != states[0] || digest_of(thread) != digest {
+    if !is_round_idle(thread, states.len())? {
         return Ok(false);
     }
 
-    if states.len() < MAX_CYCLE && known_cycles().len() < MAX_KNOWN_INSTRUCTIONS {
+    if known_cycles().len() < MAX_KNOWN_INSTRUCTIONS {
         known_cycles().extend(states.iter().map(|[_, address, ..]| (*address, states.len())));
     }
 

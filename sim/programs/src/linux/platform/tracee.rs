@@ -152,14 +152,17 @@ impl Tracee {
 
 /// Running.
 impl Tracee {
-    pub(crate) fn run(&mut self, resumption: Resumption) -> Trap {
-        let trap = self.advance(resumption, LiveThread::run);
+    /// Also returns the uptime that its vDSO has reached.
+    pub(crate) fn run(&mut self, resumption: Resumption) -> (Trap, u64) {
+        let (trap, shown_uptime) = self.advance(resumption, |thread, resumption| {
+            (thread.run(resumption), thread.shown_uptime())
+        });
 
         // No operation of several requests is in flight, and no thread has stopped for a signal.
         if trap == Trap::Call {
             self.session.allow_snapshot();
         }
-        trap
+        (trap, shown_uptime)
     }
 
     pub(crate) fn call(&self) -> Call {
@@ -257,8 +260,10 @@ impl Tracee {
         })
     }
 
-    pub(crate) fn publish_clocks(&self, clocks: [u64; vdso::CLOCKS]) {
-        self.post(clocks, |thread, clocks| thread.publish_clocks(*clocks));
+    pub(crate) fn publish_clocks(&self, uptime: u64, clocks: [u64; vdso::CLOCKS]) {
+        self.post((uptime, clocks), |thread, (uptime, clocks)| {
+            thread.publish_clocks(*uptime, *clocks)
+        });
     }
 
     pub(crate) fn open_for_mapping(&mut self, source: &MappingSource<'_>) -> Result<(), Errno> {

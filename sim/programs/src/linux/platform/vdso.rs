@@ -1,18 +1,21 @@
 //! A vDSO of our own, which reads the simulated clocks without a trap. The kernel's would show the real ones.
 //!
-//! The supervisor publishes the time in the library's page. Each read adds a nanosecond, and after [`MAX_READS`] of them the code
-//! makes the system call, so that a loop which waits for the clock still moves it.
+//! The supervisor publishes the time in the library's page. Each read adds [`CLOCK_READ_NS`], and is counted there, so that the node's
+//! clock can follow. After [`MAX_READS`] of them the code makes the system call, so that timers and other threads get their turn.
 
 use syscalls::Sysno;
 use zerocopy::{Immutable, IntoBytes};
 
-use super::ptrace::REGION;
+use super::ptrace::{REGION, RealThread};
 
 /// The address of the [`Data`].
 pub(super) const DATA: u64 = REGION + LIBRARY_BYTES as u64;
 pub(super) const CLOCKS: usize = 8;
 const LIBRARY_BYTES: usize = 0x800;
 const MAX_READS: u8 = 100;
+/// The simulated duration of a read. It stands for the computing between two reads too: runtimes size their loops by that, and
+/// some keep doubling one until it takes over a microsecond.
+const CLOCK_READ_NS: u64 = 2_000;
 
 /// The offsets of the parts of the library.
 const DYNAMIC: u64 = 0x100;
@@ -24,12 +27,19 @@ const STRINGS: u64 = 0x300;
 const CODE: u64 = 0x400;
 const FUNCTION_BYTES: u64 = 0x100;
 
-/// The number of reads, and the clocks by their ids, in nanoseconds.
+/// The number of the next read, and the uptime and the clocks by their ids before the first, in nanoseconds.
 #[derive(IntoBytes, Immutable)]
 #[repr(C)]
 pub(super) struct Data {
-    pub(super) reads: u64,
+    pub(super) next_read: u64,
+    pub(super) uptime: u64,
     pub(super) clocks: [u64; CLOCKS],
+}
+
+/// Returns the uptime at the latest read of a thread's process.
+pub(super) fn shown_uptime(thread: RealThread) -> u64 {
+    let [next_read, uptime]: [u64; 2] = thread.read_value(DATA).unwrap_or_default();
+    uptime.saturating_add((next_read.clamp(1, MAX_READS.into()) - 1) * CLOCK_READ_NS)
 }
 
 fn words(words: &[u64]) -> &[u8] {
@@ -37,10 +47,12 @@ fn words(words: &[u64]) -> &[u8] {
 }
 
 /// Assembles a function. It makes the system call `call` if `guard` sets the flags to "above or equal". Otherwise `body` runs,
-/// with the number of reads in `rax` and [`DATA`] in `r8`.
+/// with the duration of the reads in `rax` and [`DATA`] in `r8`.
 fn function(call: Sysno, guard: &[u8], body: &[&[u8]]) -> Vec<u8> {
     let fast_path = [
         &[0x49, 0xff, 0x00][..], // inc qword [r8]
+        &[0x48, 0x69, 0xc0],     // imul rax, rax, CLOCK_READ_NS
+        &(CLOCK_READ_NS as u32).to_le_bytes(),
         &body.concat(),
         &[0xc3], // ret
     ]
@@ -67,7 +79,7 @@ fn divide(divisor: u32) -> Vec<u8> {
 
 /// Returns the name and the code of each function.
 fn functions() -> [(&'static str, Vec<u8>); 3] {
-    let add_wall_clock = [0x49, 0x03, 0x40, 0x08]; // add rax, [r8 + 8]
+    let add_wall_clock = [0x49, 0x03, 0x40, 0x10]; // add rax, [r8 + 16]
     let succeed = [0x31, 0xc0]; // xor eax, eax
 
     // The clocks 2 and 3 are those of CPU time, which differ between threads.
@@ -81,7 +93,7 @@ fn functions() -> [(&'static str, Vec<u8>); 3] {
         Sysno::clock_gettime,
         &is_published.concat(),
         &[
-            &[0x89, 0xff, 0x49, 0x03, 0x44, 0xf8, 0x08], // mov edi, edi; add rax, [r8 + 8 + 8 * rdi]
+            &[0x89, 0xff, 0x49, 0x03, 0x44, 0xf8, 0x10], // mov edi, edi; add rax, [r8 + 16 + 8 * rdi]
             &divide(1_000_000_000),
             &[0x48, 0x89, 0x06, 0x48, 0x89, 0x56, 0x08], // mov [rsi], rax; mov [rsi + 8], rdx
             &succeed,

@@ -85,6 +85,7 @@ static int events_of(int fd, short events, int timeout) {
 #include "socket_sequences.c"
 #include "processes.c"
 #include "sources.c"
+#include "time.c"
 #include "faults.c"
 #include "attributes.c"
 #include "tasks.c"

@@ -154,8 +154,14 @@ impl AddressSpace {
     pub(crate) fn publish_time(&mut self, tracee: &Tracee, clock: &Clock) {
         if !self.published.is_some_and(|published| clock.is_fresh(published)) {
             self.published = Some(clock.reading());
-            tracee.publish_clocks(std::array::from_fn(|id| clock.read(id as clockid_t)));
+            tracee
+                .publish_clocks(clock.now(), std::array::from_fn(|id| clock.read(id as clockid_t)));
         }
+    }
+
+    /// Notes the uptime that the vDSO has reached, and returns whether reads have moved it there.
+    pub(crate) fn follow_time(&mut self, uptime: u64) -> bool {
+        self.published.as_mut().is_some_and(|published| published.advance_to(uptime))
     }
 
     /// Marks the clocks in the vDSO as stale.

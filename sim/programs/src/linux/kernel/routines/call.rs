@@ -6,7 +6,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{Argument as _, Fd, Id, MsgFlags, OFlag, SaFlags, SignalSet, Timespec, UserPtr},
     kernel::{
-        clock::TIMER_SLACK_NS,
+        clock::latency_of,
         file::{description::Description, interface::Direction},
         state::Kernel,
         threads::thread::{FutexKey, Progress, Wait},
@@ -58,9 +58,17 @@ impl Kernel {
         let tick = if matches!(wait, Wait::Sleep | Wait::Disk) { 1 } else { self.min_sleep.max(1) };
 
         // Only the first attempt sets the deadline, so a wake-up that changes nothing does not extend the timeout.
-        let deadline = timeout.map(|timeout| timeout.saturating_add(now + TIMER_SLACK_NS));
-        let deadline = deadline.map(|at| at.checked_next_multiple_of(tick).unwrap_or(at));
-        progress.deadline = progress.deadline.or(deadline).map(|at| self.clock.wake_at(at));
+        if let (None, Some(timeout)) = (progress.deadline, timeout) {
+            let due = now.saturating_add(timeout);
+            let late = due.saturating_add(latency_of(timeout));
+            let deadline = late.checked_next_multiple_of(tick).unwrap_or(late);
+            progress.deadline = Some(deadline);
+            progress.latency = deadline - due;
+        }
+
+        if let Some(deadline) = progress.deadline {
+            self.clock.wake_at(deadline);
+        }
         Ok(Reply::Park(wait))
     }
 
@@ -151,7 +159,8 @@ impl Kernel {
             self.end_wait(self.threads.thread_id(), transferred as i64);
         } else if parked.is_some() && !restarts {
             // Only a call that has waited can be interrupted. One that has not yet done so comes after the handler.
-            let rest = deadline.unwrap_or(0).saturating_sub(self.clock.now());
+            let now = self.clock.now();
+            let rest = self.progress().time_left(now).unwrap_or(0);
             let _ = self.store_optional(remaining, &Timespec::from_nanos(rest));
             self.end_wait(self.threads.thread_id(), -i64::from(EINTR));
         } else {

@@ -5,13 +5,9 @@ use zerocopy::IntoBytes as _;
 
 use super::stalls::Passage;
 use crate::linux::{
-    kernel::{state::Kernel, threads::scheduler::QUANTUM_NS},
-    platform::{Cause, MAX_COMPUTING_SECONDS, Resumption, Trap},
+    kernel::state::Kernel,
+    platform::{Cause, Resumption, Trap},
 };
-
-/// The number of preemptions in a row that fail the run: of a thread that computes, and of one that waits in a cycle.
-const MAX_COMPUTING_SPINS: u32 = 2;
-const MAX_SPINS: u32 = 15;
 
 impl Kernel {
     /// Fires the timers that are due, and wakes the threads whose deadlines have passed. That makes the clock's next
@@ -51,9 +47,14 @@ impl Kernel {
         thread.traced_call = None;
         self.page_cache.schedule_write_back(&mut self.clock);
 
+        self.threads.known_loops.count_turn();
         loop {
             let resumption = self.resumption();
-            let has_turn_ended = match self.threads.thread().tracee.run(resumption) {
+            let heads = resumption.loop_heads.clone();
+            let (trap, shown_uptime) = self.threads.thread().tracee.run(resumption);
+            self.threads.follow_vdso(&mut self.clock, shown_uptime);
+
+            let has_turn_ended = match trap {
                 Trap::Call => {
                     self.explain_call();
                     return self.threads.begin_call(&mut self.clock, &mut self.recorder);
@@ -61,14 +62,12 @@ impl Kernel {
                 Trap::Counter => {
                     return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
                 }
-                Trap::Spin { instruction, is_computing } => {
-                    return self.preempt(instruction, is_computing);
+                Trap::Spin { instruction } => return self.preempt_spin(instruction),
+                Trap::Computation { instruction, head } => self.stop_computation(instruction, head),
+                Trap::Breakpoint { address, r14 } => {
+                    let is_head = heads.iter().any(|head| head.address == address);
+                    self.pass_int3(address, r14, is_head)
                 }
-                Trap::Breakpoint { address, r14 } => match self.pass_breakpoint(address, r14) {
-                    Passage::GoesOn => false,
-                    Passage::Stalls => true,
-                    Passage::Faults => self.fault(SIGTRAP, address + 1),
-                },
                 Trap::DebugRegister(address) => self.pass_generated(address),
                 Trap::Fault { signal, instruction } => self.fault(signal, instruction),
             };
@@ -80,6 +79,8 @@ impl Kernel {
 
     fn resumption(&mut self) -> Resumption {
         let cores = self.threads.cores() as u32;
+        let seeks_head = self.may_wait();
+        let loop_heads = self.threads.loop_heads();
         let (thread, process) = self.threads.thread_and_process();
 
         // The handler of a signal may have come between.
@@ -90,8 +91,30 @@ impl Kernel {
             // The time-stamp counter ticks once in each simulated nanosecond.
             counter: self.clock.now(),
             cores,
+            is_at_breakpoint: passed.is_some(),
             original: passed.and_then(|address| process.breakpoints.borrow().original(address)),
             debug_registers: thread.position.debug_registers,
+            loop_heads,
+            seeks_head,
+        }
+    }
+
+    /// Handles an `int3`, which may count the rounds of a loop and be that of a stall at once. Returns whether the turn has ended.
+    fn pass_int3(&mut self, address: u64, r14: u64, is_head: bool) -> bool {
+        if is_head && self.preempt_round(address) {
+            return true;
+        }
+
+        match self.pass_breakpoint(address, r14) {
+            Passage::GoesOn => false,
+            Passage::Stalls => true,
+            Passage::IsOther if is_head => {
+                let thread = self.threads.thread();
+                thread.tracee.rewind_breakpoint();
+                thread.position.at_breakpoint = Some(address);
+                false
+            }
+            Passage::IsOther => self.fault(SIGTRAP, address + 1),
         }
     }
 
@@ -104,32 +127,5 @@ impl Kernel {
         let delivery = self.threads.accept_fault(signal);
         self.deliver(&delivery, Cause::Fault);
         self.threads.has_current_ended()
-    }
-
-    fn preempt(&mut self, instruction: u64, is_computing: bool) {
-        // The address joins the hash, so a preemption that does not repeat fails the check of determinism.
-        self.recorder.hash(instruction.as_bytes());
-        self.recorder.trace_preemption(self.threads.thread_id(), instruction, is_computing);
-        if is_computing {
-            if self.threads.has_stall(&self.clock) {
-                self.recorder.report(
-                    "a thread may have spun for a stalled one; without breakpoints that is rarer",
-                );
-            }
-
-            // This ends the step, so that the preemption is the first event in which two runs differ.
-            self.clock.advance(QUANTUM_NS + 1);
-            self.recorder.report(format!(
-                "a thread has computed for {MAX_COMPUTING_SECONDS} s without a system call, and was preempted at a \
-                 random instruction"
-            ));
-        }
-
-        // Other threads could run between the preemptions, and none of them has ended the loop.
-        let is_busy_server = is_computing && !self.recorder.is_command();
-        let max_spins = if is_busy_server { MAX_COMPUTING_SPINS } else { MAX_SPINS };
-        if self.threads.preempt(&mut self.clock) >= max_spins {
-            self.recorder.fail("spins: a thread loops without a system call. It must sleep, yield or wait in such a loop");
-        }
     }
 }

@@ -37,7 +37,7 @@ impl Kernel {
         self.threads.find_thread(id).expect("the thread exists")
     }
 
-    fn thread_label(&self, id: Id) -> String {
+    pub(super) fn thread_label(&self, id: Id) -> String {
         match self.existing_thread(id).attributes.chosen_name() {
             Some(name) => format!("thread {id} ({})", name.escape_debug()),
             None => format!("thread {id}"),
@@ -51,7 +51,7 @@ impl Kernel {
     }
 
     /// Returns a thread's innermost frame of the user's code, such as ` in flush at store.c:14`.
-    fn whereabouts(&self, id: Id) -> String {
+    pub(super) fn whereabouts(&self, id: Id) -> String {
         own_frames(&self.backtrace(id)).first().map(|frame| format!(" {frame}")).unwrap_or_default()
     }
 

@@ -8,6 +8,7 @@ mod explanations;
 pub(crate) mod inodes;
 mod lifecycle;
 pub(crate) mod paths;
+mod preemption;
 mod process_files;
 mod robust_mutexes;
 mod stalls;

@@ -40,8 +40,8 @@ const GENERATED_CODE: u64 = 0;
 pub(super) enum Passage {
     GoesOn,
     Stalls,
-    /// The instruction is the program's own.
-    Faults,
+    /// It is not the breakpoint of a stall.
+    IsOther,
 }
 
 /// Returns the first distinct addresses that fit.
@@ -215,7 +215,7 @@ impl Kernel {
         let runner = self.runner();
         let (thread, process, stalls) = self.threads.with_stalls();
         if process.breakpoints.borrow().original(address).is_none() {
-            return Passage::Faults;
+            return Passage::IsOther;
         }
         thread.tracee.rewind_breakpoint();
         thread.position.at_breakpoint = Some(address);

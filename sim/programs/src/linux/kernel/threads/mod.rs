@@ -3,6 +3,7 @@
 mod choices;
 mod family;
 pub(crate) mod limits;
+mod pace;
 pub(crate) mod process;
 pub(crate) mod scheduler;
 pub(crate) mod signals;
@@ -10,3 +11,4 @@ pub(crate) mod stalls;
 pub(crate) mod table;
 pub(crate) mod thread;
 pub(crate) mod timers;
+pub(crate) mod wait_loops;

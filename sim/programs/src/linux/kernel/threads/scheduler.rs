@@ -10,30 +10,31 @@
 //! | `Calling` | The supervisor attempts its call | `Resuming` with a result, or `Parked` |
 //! | `Parked` | It gets no turn | `Calling` to try again, or `Resuming` if its wait is decided |
 //!
-//! Computing takes no simulated time, because its real duration differs between runs. Only traps and waits move the
-//! clock.
+//! Computing takes no simulated time, because its real duration differs between runs. Only traps, reads of the
+//! clock and waits move the clock.
 
 use std::rc::Rc;
 
 use super::{
+    pace::{CALL_NS, Pace},
     stalls::passes::EndedCall,
     table::Threads,
     thread::{FutexKey, Progress, State, Thread, Wait, YIELDED},
+    wait_loops::Stretch,
 };
-use crate::linux::{
-    abi::Id,
-    kernel::{
-        clock::{Clock, TIMER_SLACK_NS},
-        recorder::Recorder,
+use crate::{
+    linux::{
+        abi::Id,
+        kernel::{
+            clock::{Clock, TIMER_SLACK_NS},
+            recorder::Recorder,
+        },
     },
+    supervision::wait_loop::LoopHead,
 };
 
-/// The simulated duration of a call, in nanoseconds.
-const CALL_NS: u64 = 1_000;
-/// After this many calls in a row that only poll, each takes twice as long, up to a quantum. A loop that waits in this
-/// way would otherwise need a million calls for each second.
-const IDLE_CALLS_PER_DOUBLING: u32 = 64;
-/// The same for any calls during a stall. A loop may poll something that stays ready until the stalled thread takes it.
+/// After this many calls during a stall, each takes twice as long. A loop may poll something that stays ready until the stalled thread
+/// takes it.
 const CALLS_PER_DOUBLING_IN_STALL: u32 = 256;
 /// How far a busy node's clock may run ahead of the simulation's.
 pub(crate) const QUANTUM_NS: u64 = 1_000_000;
@@ -128,7 +129,7 @@ impl Threads {
     pub(crate) fn begin_call(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
         let thread = self.thread();
         thread.state = State::Calling;
-        thread.spins = 0;
+        thread.stretch = Stretch::after(thread.tracee.call());
         thread.position.calls += 1;
         thread.position.has_run = false;
         self.count_trap(clock, recorder);
@@ -142,9 +143,11 @@ impl Threads {
             thread.draw_priority();
         }
 
-        // A long series of idle calls is a busy wait, which `count_trap` speeds up.
-        let is_idle = is_poll && thread.progress.parked.is_none();
-        thread.idle_calls = if is_idle { thread.idle_calls + 1 } else { 0 };
+        if thread.is_waiting() {
+            thread.pace = Pace::default();
+        } else {
+            thread.pace.count_call(result, is_poll);
+        }
 
         let number = thread.tracee.call().number;
         thread.position.ended_call =
@@ -174,8 +177,25 @@ impl Threads {
     pub(crate) fn count_counter_read(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
         let thread = self.thread();
         thread.state = State::Resuming;
-        thread.idle_calls += 1;
+        thread.pace.count_idle_call();
         self.count_trap(clock, recorder);
+    }
+
+    /// Moves the clock to the uptime that the vDSO has shown. A program that overwrites the vDSO gains at most a quantum.
+    pub(crate) fn follow_vdso(&mut self, clock: &mut Clock, uptime: u64) {
+        let (thread, process) = self.thread_and_process();
+        if process.memory.follow_time(uptime) {
+            thread.pace.note_clock_read();
+            self.spend(clock, uptime.saturating_sub(clock.now()).min(QUANTUM_NS));
+        }
+    }
+
+    /// Lets the current thread run for some nanoseconds.
+    fn spend(&mut self, clock: &mut Clock, duration: u64) {
+        let (thread, process) = self.thread_and_process();
+        clock.advance(duration);
+        thread.cpu_time += duration;
+        process.cpu_time += duration;
     }
 
     /// Moves the clock for a trap, and may change the priority of its thread.
@@ -184,20 +204,17 @@ impl Threads {
         self.calls_in_stall = if self.has_stall(clock) { self.calls_in_stall + 1 } else { 0 };
         let doublings_in_stall = self.calls_in_stall / CALLS_PER_DOUBLING_IN_STALL;
 
-        let (thread, process) = self.thread_and_process();
-        let doublings = thread.idle_calls / IDLE_CALLS_PER_DOUBLING;
-        let duration = (CALL_NS << doublings.max(doublings_in_stall).min(10)).min(QUANTUM_NS);
-        clock.advance(duration);
-        thread.cpu_time += duration;
-        process.cpu_time += duration;
+        let doublings = self.thread().pace.doublings().max(doublings_in_stall);
+        self.spend(clock, (CALL_NS << doublings.min(10)).min(QUANTUM_NS));
 
+        let thread = self.thread();
         if thread.choices.draw_below(calls_per_priority) == 0 {
             thread.draw_priority();
         }
 
         // A thread that polls must not starve the one for which it waits, even if that has yielded.
         self.busy_calls += 1;
-        if doublings > 0 || self.busy_calls.is_multiple_of(CALLS_PER_SLICE) {
+        if self.thread().pace.is_polling() || self.busy_calls.is_multiple_of(CALLS_PER_SLICE) {
             self.yield_to_others();
         }
 
@@ -206,13 +223,23 @@ impl Threads {
         }
     }
 
+    /// Returns the heads of the loops whose rounds the current thread counts.
+    pub(crate) fn loop_heads(&self) -> Vec<LoopHead> {
+        self.known_loops.heads(&self.threads[&self.current].stretch)
+    }
+
+    /// Adds the current thread's loop to those of the run, and returns whether this attempt must end.
+    pub(crate) fn learn_loop(&self, head: LoopHead, keeps_past: bool) -> bool {
+        self.known_loops.learn(head, &self.threads[&self.current].stretch, keeps_past)
+    }
+
     /// Parks the current thread, which spins. Returns how often that has happened since its last call.
     pub(crate) fn preempt(&mut self, clock: &mut Clock) -> u32 {
         let thread = self.thread();
-        thread.spins += 1;
+        thread.stretch.preemptions += 1;
 
         // Finding a spin is slow, so each further one in a row sleeps twice as long. It most likely waits for a stalled thread.
-        let spins = thread.spins;
+        let spins = thread.stretch.preemptions;
         let stalled =
             self.threads.values().filter(|other| other.state == State::Parked(Wait::Stalled));
         let first_end = stalled.filter_map(|other| other.progress.deadline).min().unwrap_or(0);

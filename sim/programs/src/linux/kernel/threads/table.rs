@@ -9,6 +9,7 @@ use super::{
     process::Process,
     stalls::{odds::Odds, source::Stalls},
     thread::Thread,
+    wait_loops::KnownLoops,
 };
 use crate::{
     linux::{
@@ -38,6 +39,7 @@ pub(crate) struct Threads {
     pub(super) stalled_until: u64,
     pub(super) calls_in_stall: u32,
     pub(crate) stalls: Stalls,
+    pub(crate) known_loops: KnownLoops,
     /// The number of cores that the program sees.
     cores: u64,
 }
@@ -60,6 +62,7 @@ impl Threads {
             stalled_until: 0,
             calls_in_stall: 0,
             stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),
+            known_loops: KnownLoops::default(),
             cores: launch.cores,
         }
     }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use libc::{SCHED_OTHER, c_int};
 
-use super::{choices::Choices, stalls::passes::Position};
+use super::{choices::Choices, pace::Pace, stalls::passes::Position, wait_loops::Stretch};
 use crate::linux::{
     abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
@@ -62,6 +62,8 @@ pub(crate) struct Progress {
     pub(crate) parked: Option<Wait>,
     /// The uptime at which it times out, in nanoseconds.
     pub(crate) deadline: Option<u64>,
+    /// How much later that is than it has asked for.
+    pub(crate) latency: u64,
     /// The bytes that a blocking transfer has moved.
     pub(crate) transferred: usize,
     /// The offset at which a write to a file has ended.
@@ -72,6 +74,13 @@ pub(crate) struct Progress {
     pub(crate) wait_mask: Option<SignalSet>,
     /// Where the rest of a sleep is written if a signal interrupts it.
     pub(crate) remaining: UserPtr<Timespec>,
+}
+
+impl Progress {
+    /// Returns the rest of its timeout, if it has one. A program that waits again for that must not wait ever longer.
+    pub(crate) fn time_left(&self, now: u64) -> Option<u64> {
+        self.deadline.map(|deadline| deadline.saturating_sub(now + self.latency))
+    }
 }
 
 /// The attributes that a new thread inherits. Those of scheduling only read back, because the seed decides the order.
@@ -122,6 +131,7 @@ pub(crate) struct Thread {
     pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
     pub(crate) position: Position,
+    pub(crate) stretch: Stretch,
     /// In a traced run, its latest call, until its own code runs again.
     pub(crate) traced_call: Option<Box<TracedCall>>,
     /// The description on which its call waits. Closing the descriptor does not end that wait.
@@ -135,10 +145,7 @@ pub(crate) struct Thread {
     pub(super) choices: Choices,
     /// The runnable thread with the highest priority runs.
     pub(super) priority: u64,
-    /// How often it has been preempted since its last call.
-    pub(super) spins: u32,
-    /// The number of calls in a row that have only polled, or read a clock.
-    pub(super) idle_calls: u32,
+    pub(super) pace: Pace,
     /// The simulated duration of its calls, in nanoseconds.
     pub(super) cpu_time: u64,
 
@@ -158,6 +165,7 @@ impl Thread {
             attributes,
             progress: Progress::default(),
             position: Position::default(),
+            stretch: Stretch::default(),
             traced_call: None,
             held: None,
             exit_futex: UserPtr::NULL,
@@ -166,8 +174,7 @@ impl Thread {
             state: State::Resuming,
             choices,
             priority: YIELDED,
-            spins: 0,
-            idle_calls: 0,
+            pace: Pace::default(),
             cpu_time: 0,
             pending: SignalQueue::default(),
         };

@@ -10,7 +10,6 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{RobustList, Timespec, UserPtr, Variadic},
     kernel::{
-        clock::TIMER_SLACK_NS,
         routines::call::{OK, Outcome, value},
         state::Kernel,
         threads::thread::{FutexKey, Wait},
@@ -41,13 +40,9 @@ pub(crate) fn futex(
         FUTEX_WAIT_BITSET => {
             // This operation's timeout is a time on a clock, rather than a duration.
             let is_monotonic = operation & FUTEX_CLOCK_REALTIME == 0;
-            let now =
-                kernel.clock.read(if is_monotonic { CLOCK_MONOTONIC } else { CLOCK_REALTIME });
+            let clock = if is_monotonic { CLOCK_MONOTONIC } else { CLOCK_REALTIME };
             let deadline = kernel.load_time(timeout.get::<UserPtr<Timespec>>())?;
-
-            // A deadline that has passed by less than the timer's slack still lets other threads run, as on Linux.
-            let timeout =
-                deadline.map(|at| at.saturating_sub(now).max((at + TIMER_SLACK_NS > now).into()));
+            let timeout = deadline.map(|time| kernel.clock.timeout_until(clock, time));
 
             wait_if_equal(kernel, word, expected, Wait::Futex { key, bits: last }, timeout)
         }

@@ -143,8 +143,8 @@ fn set_mask(kernel: &mut Kernel, mask: UserPtr<SignalSet>, bytes: usize) -> Resu
 
 /// Replaces a timeout with the time that is left, as Linux does. A constant timeout may be in read-only memory.
 fn store_time_left<const UNIT_NS: u64>(kernel: &mut Kernel, timeout: UserPtr<Time<UNIT_NS>>) {
-    if let Some(deadline) = kernel.progress().deadline {
-        let left = deadline.saturating_sub(kernel.clock.now());
+    let now = kernel.clock.now();
+    if let Some(left) = kernel.progress().time_left(now) {
         let _ = kernel.store(timeout, &Time::from_nanos(left));
     }
 }

@@ -109,15 +109,19 @@ pub(crate) fn clock_nanosleep(
     remaining: UserPtr<Timespec>,
 ) -> Outcome {
     check_timer_clock(kernel, clock)?;
-    let mut duration = kernel.load_time(time)?.ok_or(Errno::EFAULT)?;
+    let time = kernel.load_time(time)?.ok_or(Errno::EFAULT)?;
     if flags & TIMER_ABSTIME != 0 {
-        duration = duration.saturating_sub(kernel.clock.read(clock));
-    } else {
-        kernel.progress().remaining = remaining;
-        if duration > 0 {
-            duration = duration.max(kernel.min_sleep);
-        }
+        let duration = kernel.clock.timeout_until(clock, time);
+        return kernel.wait(Wait::Sleep, Some(duration), OK);
     }
 
-    kernel.wait(Wait::Sleep, Some(duration), OK)
+    // A coarse timer makes a short sleep late, but does not add to the time that is left of it.
+    let extension = if time > 0 { kernel.min_sleep.saturating_sub(time) } else { 0 };
+    let is_first_attempt = kernel.progress().deadline.is_none();
+    let outcome = kernel.wait(Wait::Sleep, Some(time + extension), OK);
+    if is_first_attempt {
+        kernel.progress().latency += extension;
+    }
+    kernel.progress().remaining = remaining;
+    outcome
 }

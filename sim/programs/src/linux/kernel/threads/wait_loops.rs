@@ -1,0 +1,91 @@
+//! The loops in which a node's threads wait without a system call, and change their state meanwhile.
+//!
+//! A thread is preempted after each [`ROUNDS`] of a known loop. If that does not end the loop, it only computes, and runs on.
+
+use harness::guest::WaitLoops;
+
+use crate::{
+    linux::abi::{Call, PAGE_BYTES},
+    supervision::wait_loop::{CallSite, LoopHead, WaitLoop},
+};
+
+/// The number of rounds between two preemptions. Each costs about as much as three system calls.
+const ROUNDS: u32 = 32;
+
+/// What a thread has done since its latest call.
+#[derive(Default)]
+pub(crate) struct Stretch {
+    after: CallSite,
+    /// The rounds of known loops.
+    rounds: u32,
+    /// The number of its preemptions, and of the times that it has been stopped for computing.
+    pub(crate) preemptions: u32,
+    pub(crate) computations: u32,
+    /// Whether preemptions have not ended its loop.
+    pub(crate) is_computation: bool,
+}
+
+impl Stretch {
+    pub(super) fn after(call: Call) -> Self {
+        let after = CallSite { instruction: call.instruction, stack: call.stack % PAGE_BYTES };
+        Self { after, ..Self::default() }
+    }
+
+    /// Counts a round, and returns whether a preemption is due.
+    pub(crate) fn count_round(&mut self) -> bool {
+        self.rounds += 1;
+        self.rounds.is_multiple_of(ROUNDS)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct KnownLoops {
+    of_run: WaitLoops,
+    loops: Vec<WaitLoop>,
+    turns: u64,
+    /// Whether a loop has turned out to compute. Further ones most likely do too, and are not worth an attempt each.
+    has_met_computation: bool,
+}
+
+impl KnownLoops {
+    pub(crate) fn of(of_run: &WaitLoops) -> Result<Self, String> {
+        let loops = of_run.lines().iter().map(|line| line.parse()).collect::<Result<_, _>>()?;
+        Ok(Self { of_run: of_run.clone(), loops, ..Self::default() })
+    }
+
+    pub(crate) fn count_turn(&mut self) {
+        self.turns += 1;
+    }
+
+    /// Returns the heads at which a thread's rounds count.
+    pub(crate) fn heads(&self, stretch: &Stretch) -> Vec<LoopHead> {
+        let applies = |known: &&WaitLoop| {
+            !stretch.is_computation
+                && known.first_turn <= self.turns
+                && known.after.is_none_or(|after| after == stretch.after)
+        };
+        self.loops.iter().filter(applies).map(|known| known.head).collect()
+    }
+
+    /// Notes that preemptions have not ended a loop.
+    pub(crate) fn note_computation(&mut self, address: u64) {
+        self.has_met_computation = true;
+        self.loops.retain(|known| known.head.address != address || known.head.is_pause());
+    }
+
+    /// Adds a loop to those of the run, and returns whether this attempt must end. `keeps_past` is whether the next must repeat it so far.
+    pub(crate) fn learn(&self, head: LoopHead, stretch: &Stretch, keeps_past: bool) -> bool {
+        // A breakpoint cannot be put in all memory.
+        let is_known = self.heads(stretch).iter().any(|known| known.address == head.address);
+        if is_known || self.has_met_computation && !head.is_pause() {
+            return false;
+        }
+
+        let learned = WaitLoop {
+            head,
+            after: (!head.is_pause()).then_some(stretch.after),
+            first_turn: if keeps_past { self.turns } else { 0 },
+        };
+        self.of_run.learn(learned.to_string())
+    }
+}

@@ -1,0 +1,62 @@
+//! The passing of time, and loops that make no system call.
+
+use std::time::Duration;
+
+use programs::exec::{Command, Output};
+
+use super::probe::{Test, executable, probe, require_support};
+
+fn run(case: &str) -> Output {
+    let output = Command::new(executable()).arg(case).input("ab").run(0).unwrap();
+    assert!(output.ending.is_success(), "{output:?}");
+    output
+}
+
+/// Returns the lines that a case has printed.
+fn lines(output: &Output) -> Vec<&str> {
+    let text = str::from_utf8(&output.stdout).unwrap();
+    text.strip_suffix("done\n").unwrap().lines().collect()
+}
+
+#[test]
+fn timers_fire_a_little_late() {
+    require_support!();
+    let output = run("lateness");
+    assert_eq!(lines(&output).len(), 3);
+    for line in lines(&output) {
+        assert!((1_000..1_200).contains(&line.parse().unwrap()), "{line} µs late");
+    }
+}
+
+#[test]
+fn retries_until_a_timeout_take_few_calls() {
+    require_support!();
+    let tries: u32 = lines(&run("retries"))[0].parse().unwrap();
+    assert!((500..2_000).contains(&tries), "{tries}");
+}
+
+#[test]
+fn wait_that_counts_is_learned_and_the_streams_do_not_show_it() {
+    require_support!();
+    for case in ["counting_wait", "counting_wait_with_pause"] {
+        let output = run(case);
+        let ["a", rounds, "b"] = lines(&output)[..] else { panic!("{output:?}") };
+        assert!(rounds.parse::<u64>().unwrap() < 1_000, "{case}: {rounds} rounds");
+        assert!(!output.not_checked.concat().contains("computed"), "{output:?}");
+    }
+}
+
+#[test]
+fn wait_loop_repeats_in_a_cluster_and_is_kept_in_its_scenario() {
+    require_support!();
+    assert_eq!(Test::of(probe("counting_wait_with_pause")).repeats(), [""; 0]);
+
+    let test = Test::new(|sim| {
+        let role = probe("counting_wait_and_late_failure").role("node", 1..=1);
+        sim.role(role).duration(Duration::from_secs(8)).shrink_runs(0)
+    });
+    let failure = test.failure();
+    assert_eq!(failure.violation.property, "exit", "{failure}");
+    let scenario = std::fs::read_to_string(failure.scenario.unwrap()).unwrap();
+    assert_eq!(scenario.matches("\"address=0x").count(), 1, "{scenario}");
+}
