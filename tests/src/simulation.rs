@@ -26,6 +26,8 @@ const EXIT_UNAVAILABLE: i32 = 3;
 
 const APPLICATION_PACKAGES: &str = "antithesis==0.4.0 Flask==3.1.3 gunicorn==27.0.1 psycopg2-binary==2.9.13 redis==8.2.1 rq==3.1.0";
 
+const STACK_PACKAGES: &str = "pika==1.5.2 pymongo==4.20.3 PyMySQL==1.2.4";
+
 /// The variable names another build, such as an optimized one, which about halves the time of the long tests.
 static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| {
     env::var_os("ORRERY_SIM_BIN").map_or_else(|| build("orrery-sim"), PathBuf::from)
@@ -38,6 +40,11 @@ fn installed(program: &str) -> Option<PathBuf> {
         "mini-redis-server" => "cargo install --quiet --debug --root \"$0\" mini-redis@0.4.1".into(),
         "redis-py" => "python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet redis==5.2.1 && ln -s python3 \"$0/bin/redis-py\"".into(),
         "application-python" => format!("/usr/bin/python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet {APPLICATION_PACKAGES} && ln -s python3 \"$0/bin/{program}\""),
+        "stack-python" => format!("/usr/bin/python3 -m venv \"$0\" && \"$0/bin/pip\" install --quiet {STACK_PACKAGES} && ln -s python3 \"$0/bin/{program}\""),
+        "dotnet" => conda("dotnet-sdk=10 dotnet-aspnetcore=10") + " && ln -s ../lib/dotnet/dotnet \"$0/bin\"",
+        "haproxy" => "echo 'conda-forge has none, so install the package of your system' >&2; false".into(),
+        "mongod" => conda("mongodb"),
+        "mysqld" => conda("mysql-server=8"),
         "initdb" => conda("postgresql=15"),
         "node" => conda("nodejs"),
         "redis-sentinel" => conda("redis-server"),
@@ -175,6 +182,15 @@ impl Simulation {
         let path = self.directory.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
+        self
+    }
+
+    /// Runs a shell command beside the test.
+    pub fn built_by(self, script: &str) -> Self {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).current_dir(&self.directory);
+        let output = command.env("PATH", env::join_paths(&self.path).unwrap()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
         self
     }
 

@@ -1,6 +1,6 @@
 //! Unmodified servers under the harness, through `orrery-sim`: our own binary, and third-party ones.
 //!
-//! `cargo verify --all` runs all but the tests whose names begin with `long_`, which `--long` adds.
+//! `cargo verify --all` runs all but the tests whose names begin with `long_` or `stack_`, which `--long` adds.
 
 mod applications;
 mod failures;
@@ -9,3 +9,4 @@ mod headline;
 mod readme;
 mod released;
 mod repetition;
+mod stacks;

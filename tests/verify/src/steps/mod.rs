@@ -175,7 +175,7 @@ fn tools(graph: &Graph) -> Vec<Step> {
         step(
             "unmodified",
             &["servers"],
-            "--include-ignored --skip long_ --skip headline:: --skip manual_",
+            "--include-ignored --skip long_ --skip headline:: --skip stacks:: --skip manual_",
         )
         .reading(graph.all_targets("programs")),
         step("headline", &["servers"], "--ignored headline::")
@@ -271,6 +271,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("found-bugs", "servers", "found_bugs::")
             .reading(paths(PAGES))
             .part_of(&["unmodified"]),
+        ignored("stacks", "servers", "--include-ignored stacks::").reading(paths(PAGES)),
         ignored("cpython", "programs", "cpython::"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
