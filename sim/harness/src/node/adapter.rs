@@ -313,6 +313,7 @@ impl System for Adapter {
         context.exports = setup.checks.exports.clone();
         context.prefix_cache = setup.prefix_cache.clone();
         context.cpu_time = role.program.is_some().then(|| setup.checks.cpu_time.clone());
+        context.live_status.clone_from(&setup.checks.live_status);
 
         let mut host = Host {
             node: (role.node_type.create)(context),

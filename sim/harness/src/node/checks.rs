@@ -25,7 +25,7 @@ use crate::{
         site::{Config, ConfigValue, Site},
         topology::{DEFAULT_ROLE, NodeId},
     },
-    record::{cpu_time::CpuLedger, wait_loops::WaitLoops},
+    record::{cpu_time::CpuLedger, live_status::LiveStatus, wait_loops::WaitLoops},
     run::{LIVENESS, RUNAWAY, STEP_LIMIT},
     util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
@@ -116,6 +116,8 @@ pub(crate) struct Checks {
     pub(crate) cpu_time: CpuLedger,
     /// The loops that the rehearsal has learned, with which each generated plan begins.
     pub(crate) wait_loops: WaitLoops,
+    /// Where the runs report what they are doing, while that is displayed.
+    pub(crate) live_status: Option<LiveStatus>,
     pub(crate) has_prefix_cache: bool,
     /// The smallest cluster that shrinking may try.
     pub(crate) min_nodes: u32,
@@ -161,6 +163,7 @@ impl Checks {
             progress: Arc::default(),
             cpu_time: CpuLedger::default(),
             wait_loops: WaitLoops::default(),
+            live_status: None,
             has_prefix_cache: true,
             min_nodes: 3,
             flags: Vec::new(),

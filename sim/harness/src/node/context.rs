@@ -27,7 +27,9 @@ use crate::{
         site::Site,
         topology::NodeId,
     },
-    record::{cpu_time::CpuLedger, host_reads::HostReads, wait_loops::WaitLoops},
+    record::{
+        cpu_time::CpuLedger, host_reads::HostReads, live_status::LiveStatus, wait_loops::WaitLoops,
+    },
     util::{
         panics::{describe_panic, forget_panics},
         random::{Random, derive_seed},
@@ -130,6 +132,7 @@ pub(crate) struct Context {
     pub(crate) min_sleep: Duration,
     pub(crate) prefix_cache: Option<CacheAccess>,
     pub(crate) cpu_time: Option<CpuLedger>,
+    pub(crate) live_status: Option<LiveStatus>,
     /// The seed that replaces `process_seed` after a shared boot.
     pub(crate) seed_after_boot: Option<u64>,
     pub(crate) host_reads: Option<HostReads>,
@@ -182,6 +185,7 @@ impl Context {
             min_sleep: Duration::ZERO,
             prefix_cache: None,
             cpu_time: None,
+            live_status: None,
             seed_after_boot: None,
             host_reads: None,
             wait_loops: None,

@@ -154,6 +154,8 @@ pub(crate) struct RunLink {
     pub(crate) errors: RefCell<BTreeMap<RequestId, String>>,
     /// The last words of the programs that exit whenever they restart.
     pub(crate) failed_restarts: RefCell<BTreeMap<NodeId, String>>,
+    /// What each node leaves unchecked if the run ends now.
+    pub(crate) final_gaps: RefCell<BTreeMap<NodeId, String>>,
     /// Whether the run waits for its nodes to become ready.
     pub(crate) is_starting: Cell<bool>,
     pub(crate) phase: Cell<Phase>,

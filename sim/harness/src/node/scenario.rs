@@ -137,6 +137,12 @@ pub(crate) struct Cluster {
     /// The seed of all that happens until the warm-up ends, if other runs share that. Links and disks are fast until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot_seed: Option<u64>,
+    /// The test commands, as `ROLE/NAME`, of which the first that may run ends the run. Without any, all final commands run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) final_commands: Vec<String>,
+    /// Whether the test commands that run when the faults heal get their own timeout to end, and not only the liveness limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) awaits_tests: bool,
     /// Whether the run has no plan of its own, and measures how long the cluster needs to recover.
     #[serde(skip)]
     pub(crate) is_probe: bool,
@@ -208,6 +214,8 @@ impl Cluster {
             thorough_reads: false,
             min_sleep_us: 0,
             boot_seed: None,
+            final_commands: Vec::new(),
+            awaits_tests: false,
             is_probe: false,
             programs: checks.fingerprints(),
             thread_order: 0,

@@ -10,6 +10,9 @@ use crate::{check::linearizability::Wording, record::history::RecordedOperation}
 /// The number of one execution of a task, which is unique within a run.
 pub type TaskId = u64;
 
+/// The default time limit of a test command that no fault can delay.
+const DEFAULT_TEST_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// A task of a role.
 #[derive(Clone, Debug)]
 pub struct Task {
@@ -17,12 +20,25 @@ pub struct Task {
     pub(crate) kind: TaskKind,
     /// Its role, if an earlier role has a task of the same name.
     pub(crate) role: Option<String>,
+    pub(crate) test_timeout: Duration,
 }
 
 impl Task {
     /// Creates a task, whose name is unique within its role.
     pub fn new(name: &str, kind: TaskKind) -> Self {
-        Self { name: name.into(), kind, role: None }
+        Self { name: name.into(), kind, role: None, test_timeout: DEFAULT_TEST_TIMEOUT }
+    }
+
+    /// Sets the simulated time that it may take without faults, if it is a test command.
+    #[must_use]
+    pub fn with_test_timeout(mut self, timeout: Duration) -> Self {
+        self.test_timeout = timeout;
+        self
+    }
+
+    /// Returns the name by which a plan distinguishes it from the tasks of other roles.
+    pub(crate) fn qualified_name(&self, role: &str) -> String {
+        format!("{role}/{}", self.name)
     }
 
     /// Returns the name under which a sweep counts it.
@@ -71,9 +87,9 @@ pub enum TestStage {
     SingletonDriver,
     /// Repeatedly, beside any driver.
     Anytime,
-    /// After healing.
+    /// After healing, as the last command of its run.
     Eventually,
-    /// After healing, if no test command was interrupted.
+    /// The same, if no test command was interrupted.
     Finally,
 }
 

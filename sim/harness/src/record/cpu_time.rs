@@ -21,6 +21,10 @@ pub enum Phase {
 
 impl Phase {
     pub(crate) const NAMES: [&str; 3] = ["boot", "load", "checks"];
+
+    pub(crate) fn name(self) -> &'static str {
+        Self::NAMES[self as usize]
+    }
 }
 
 /// The sums over some runs.

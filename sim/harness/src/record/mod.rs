@@ -3,5 +3,6 @@
 pub(crate) mod cpu_time;
 pub mod history;
 pub(crate) mod host_reads;
+pub(crate) mod live_status;
 pub mod tally;
 pub(crate) mod wait_loops;

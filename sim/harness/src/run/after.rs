@@ -70,7 +70,7 @@ impl<S: HasProperties> Run<'_, S> {
         let limit_us = self.scenario.converge_within_ms * 1_000;
         match self.phase {
             Phase::Ready | Phase::Load | Phase::ConvergeWithout | Phase::Converge => {
-                self.healed_at + limit_us
+                self.healed_at.max(self.control.busy_at_us) + limit_us
             }
             Phase::ServeWithout | Phase::Serve => {
                 let timeout_us = S::patience_us(&self.scenario.cluster);

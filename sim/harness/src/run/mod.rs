@@ -154,6 +154,8 @@ pub(crate) struct Control {
     pub(crate) ends_on_demand: bool,
     /// Whether faults that are due do not begin.
     pub(crate) skips_faults: bool,
+    /// The latest time at which it had work with a time limit of its own. The limit on convergence does not count until then.
+    pub(crate) busy_at_us: u64,
     /// The clients that wait for [`Run::release_load`], if the load is held.
     pub(crate) held_clients: Option<Vec<usize>>,
 }

@@ -380,6 +380,10 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
     let max_traffic = checks.scaled(checks.run_settings().max_traffic * nodes);
 
+    if let Some(status) = &checks.live_status {
+        status.begin_run();
+    }
+
     let mut run = Run::of_plan(plan, keep_text);
     run.world_mut().attach_volumes(plan.cluster.boot_seed.unwrap_or(plan.seed));
     let mut director = Director::new(plan, &mut run);
@@ -428,7 +432,11 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let failed_restarts = run.operator_mut().shared.link.failed_restarts.take();
     let errors = run.operator_mut().shared.link.errors.take();
     let sites = std::mem::take(&mut run.world_mut().sites.passed);
+    let final_gaps = run.operator_mut().shared.link.final_gaps.take();
     let mut verdict = run.close();
+    for gap in final_gaps.into_values() {
+        verdict.tally.add_checks(format!("{NOT_CHECKED}{gap}"), 1);
+    }
     for (pass, faults) in sites {
         RoleSite::of(pass, &plan.cluster.layout().topology).count(faults, &mut verdict.tally);
     }

@@ -12,6 +12,7 @@ use super::{
     rehearsal::diagnosis,
     replay::Printed,
     simulation::Simulation,
+    status_line::StatusLine,
     summary::Summary,
 };
 use crate::{
@@ -22,6 +23,7 @@ use crate::{
     },
     node::{checks::CONFIGURATION, scenario::Plan},
     platform::prefix_cache::CacheScope,
+    record::live_status::LiveStatus,
     runner::Runner,
     util::text,
     verdict::failure::{self, Failure, invalid},
@@ -87,9 +89,14 @@ impl Simulation {
         self.validate()?;
         invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
 
+        let is_displayed = self.output.prints_progress && self.checks.run_settings().is_costly;
+        let mut sim = self.clone();
+        sim.checks.live_status = is_displayed.then(LiveStatus::default);
+        let mut status_line = sim.checks.live_status.clone().map(StatusLine::show);
+
         let rehearsed =
-            if invocation.reads_scenario() { Ok(self.clone()) } else { self.policy().rehearsed() };
-        let prepared = match rehearsed {
+            if invocation.reads_scenario() { Ok(sim) } else { sim.policy().rehearsed() };
+        let mut prepared = match rehearsed {
             // The calls, the log or the core of a program that does not start show why.
             Err(_)
                 if invocation.replay().is_some_and(|it| it.calls.is_some() || it.has_exports()) =>
@@ -98,6 +105,12 @@ impl Simulation {
             }
             rehearsed => rehearsed?,
         };
+
+        // The other commands have a display of their own, or print while they run.
+        if !matches!(invocation.command, Command::Doctor) {
+            prepared.checks.live_status = None;
+            drop(status_line.take());
+        }
         prepared.guard(move |sim, runner| sim.execute(runner, &invocation))
     }
 

@@ -53,7 +53,7 @@ impl Simulation {
             operations.map(|name| outcomes::operation_label(name)).chain(tasks.map(Task::label));
         if let Some(label) = labels.find(|label| !has_run(label, tally)) {
             let advice = if label.contains("finally_") {
-                "it needs a run in which no test command is killed"
+                "it needs its turn in a run in which no test command is killed"
             } else {
                 "run more"
             };

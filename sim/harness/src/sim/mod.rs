@@ -20,6 +20,7 @@ pub(crate) mod role;
 mod search;
 mod shrinking;
 mod simulation;
+mod status_line;
 mod steering;
 pub(crate) mod summary;
 mod sweep_page;

@@ -1,14 +1,13 @@
 //! The progress of long work: a bar on a terminal, and otherwise a line now and then.
 
 use std::{
-    io::IsTerminal as _,
     sync::mpsc::{self, RecvTimeoutError, Sender},
     time::Duration,
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::util::text::print_stderr;
+use crate::{record::live_status::LiveStatus, util::text::print_stderr};
 
 /// The time before the first line. Each further pause is twice as long, up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -18,36 +17,50 @@ pub(super) struct Progress {
     bar: ProgressBar,
     /// Dropping it ends the thread that prints the lines.
     printer: Option<Sender<()>>,
+    /// The status whose display takes the place of its own.
+    status: Option<LiveStatus>,
+}
+
+pub(super) fn style(has_bar: bool) -> ProgressStyle {
+    let template =
+        if has_bar { "{elapsed:>3} {bar:20} {wide_msg}" } else { "{elapsed:>3} {wide_msg}" };
+    ProgressStyle::with_template(template).expect("the template is valid")
 }
 
 impl Progress {
     pub(super) fn hidden() -> Self {
-        Self { bar: ProgressBar::hidden(), printer: None }
+        Self { bar: ProgressBar::hidden(), printer: None, status: None }
+    }
+
+    /// Reports to a status that is already displayed.
+    pub(super) fn within(status: LiveStatus) -> Self {
+        Self { bar: ProgressBar::hidden(), printer: None, status: Some(status) }
     }
 
     /// Starts a display. It has a bar if the work has a known number of steps.
     pub(super) fn new(steps: Option<u64>, message: String, prints_lines: bool) -> Self {
-        let template = if steps.is_some() {
-            "{elapsed:>3} {bar:20} {wide_msg}"
-        } else {
-            "{elapsed:>3} {wide_msg}"
-        };
-        let style = ProgressStyle::with_template(template).expect("the template is valid");
+        let style = style(steps.is_some());
         let bar = ProgressBar::new(steps.unwrap_or(0)).with_style(style).with_message(message);
 
-        let printer =
-            (prints_lines && !std::io::stderr().is_terminal()).then(|| print_lines(bar.clone()));
-        Self { bar, printer }
+        let printer = (prints_lines && bar.is_hidden()).then(|| print_lines(bar.clone()));
+        Self { bar, printer, status: None }
     }
 
     pub(super) fn update(&self, steps: u64, message: String) {
+        if let Some(status) = &self.status {
+            status.begin_stage(&message);
+        }
         self.bar.set_position(steps);
         self.bar.set_message(message);
     }
 
     /// Prints a line that stays.
     pub(super) fn announce(&self, line: &str) {
-        if self.printer.is_some() { print_stderr(line) } else { self.bar.println(line) }
+        match &self.status {
+            Some(status) => status.announce(line),
+            None if self.printer.is_some() => print_stderr(line),
+            None => self.bar.println(line),
+        }
     }
 }
 

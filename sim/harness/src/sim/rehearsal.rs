@@ -10,7 +10,10 @@ use crate::{
         cpu_time::CpuUsage,
         tally::{Tally, Topic},
     },
-    runner::{Runner, director::START_UP_US},
+    runner::{
+        Runner,
+        director::{START_UP_US, probe::has_steps},
+    },
     util::{
         panics::quiet_this_thread,
         text::{length, one_line},
@@ -22,6 +25,13 @@ use crate::{
 };
 
 impl Simulation {
+    /// Names the purpose of the next runs, if they are displayed.
+    pub(super) fn begin_stage(&self, stage: &str) {
+        if let Some(status) = &self.checks.live_status {
+            status.begin_stage(stage);
+        }
+    }
+
     /// Measures the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn probe(&self, runner: &Runner) -> Result<Tally, Box<Failure>> {
@@ -31,13 +41,22 @@ impl Simulation {
         if !self.checks.has_clients() || self.checks.has_role_for(Purpose::Client) {
             return Ok(Tally::default());
         }
-        Ok(runner.run(self.settings.probe(&self.checks), None, false).tally)
+
+        // Its boot would be wasted if it has nothing to measure.
+        let plan = self.settings.probe(&self.checks);
+        if !has_steps(&plan.cluster.layout()) {
+            return Ok(Tally::default());
+        }
+
+        self.begin_stage("probe of recovery");
+        Ok(runner.run(plan, None, false).tally)
     }
 
     /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
         quiet_this_thread();
+        self.begin_stage("rehearsal");
         let mut plan = self.settings.rehearsal(&self.checks);
         plan.cluster.checks.known_failures.clear();
         let verdict = runner.run(plan, None, true);
@@ -75,7 +94,10 @@ impl Simulation {
         *self.checks.cpu_time.usage() = CpuUsage::default();
 
         let sweep = Sweep { from: 0, seeds: 1, jobs: 1, stop_at_first: true, logs: None };
-        let swept = calm.policy().sweep(runner, &sweep, &Progress::hidden())?;
+        self.begin_stage("without faults");
+        let progress =
+            self.checks.live_status.clone().map_or_else(Progress::hidden, Progress::within);
+        let swept = calm.policy().sweep(runner, &sweep, &progress)?;
         calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
             // The seed has other runs in a sweep.
             failure.seed = None;

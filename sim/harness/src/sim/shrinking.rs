@@ -47,8 +47,14 @@ impl Simulation {
         // The report comes from a replay of the saved plan, so it shows what the user's own replay will.
         let replayed = shrunk.map(|mut plan| {
             fit_to_roles(&mut plan);
+            self.begin_stage("replay for the story");
             self.save_and_replay(runner, plan, violation, directory)
         });
+
+        // The runs that confirm the result take long too, and an interruption must find the file that was announced.
+        if self.shrink_runs.is_some() {
+            self.output.remove_checkpoint(None);
+        }
 
         match replayed {
             Some(Err(mut failure)) => {
@@ -110,20 +116,23 @@ impl Simulation {
         };
 
         let checkpoint = self.output.checkpoint(None);
-        let progress = Progress::new(None, "shrinking".into(), self.output.prints_progress);
+        self.begin_stage("shrinking");
+        let progress = match self.checks.live_status.clone() {
+            Some(status) => Progress::within(status),
+            None => Progress::new(None, "shrinking".into(), self.output.prints_progress),
+        };
         let save = |ShrinkResult { scenario: plan, .. }: &ShrinkResult<Plan>| {
             let operations = count(plan.operations.len(), "operation");
             let faults = count(plan.faults.len() + plan.planned_faults().len(), "fault");
-            progress.update(
-                0,
-                format!("shrinking: {operations} and {faults} in {}", checkpoint.display()),
-            );
+            let mut message = format!("shrinking: {operations} and {faults}");
+
             // The result is saved elsewhere, and reports its own error.
-            let _ = failure::write(&checkpoint, &plan.text());
+            if failure::write(&checkpoint, &plan.text()).is_ok() {
+                message += &format!(" in {}", checkpoint.display());
+            }
+            progress.update(0, message);
         };
 
-        let shrunk = shrink_frugally(scenario, budget, max_runs, run, save);
-        self.output.remove_checkpoint(None);
-        shrunk
+        shrink_frugally(scenario, budget, max_runs, run, save)
     }
 }

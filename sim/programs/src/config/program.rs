@@ -37,6 +37,9 @@ impl Base {
         if let Some(directory) = &role.test_commands {
             program = program.test_commands(self.0.join(directory));
         }
+        if let Some(timeout) = role.test_timeout {
+            program = program.test_timeout(timeout.0);
+        }
         if let Some(executable) = &role.upgrade {
             program = program.upgrades_to(self.executable(executable));
         }

@@ -54,6 +54,7 @@ pub(super) struct Role {
     #[serde(default)]
     pub(super) forbidden_logs: Vec<String>,
     pub(super) test_commands: Option<PathBuf>,
+    pub(super) test_timeout: Option<Duration>,
     #[serde(default)]
     pub(super) environment: BTreeMap<String, String>,
     #[serde(default)]

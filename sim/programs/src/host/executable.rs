@@ -8,6 +8,8 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::shebang::EnvLine;
+
 /// The start of a 64-bit, little-endian ELF file, and the offset and the value of its field for x86-64.
 const ELF_MAGIC: &[u8] = b"\x7fELF\x02\x01";
 const MACHINE_OFFSET: usize = 18;
@@ -20,8 +22,8 @@ pub(crate) struct Executable {
     /// Its absolute path. Links are not resolved, because a program may act on its name.
     pub(crate) path: String,
     pub(crate) hash: u64,
-    /// The name in its first line, if that is `#!/usr/bin/env NAME`.
-    pub(crate) interpreter: Option<String>,
+    /// Its first line, if that lets `env` find the interpreter.
+    interpreter: Option<EnvLine>,
 }
 
 /// Returns the directories in which a bare name is searched.
@@ -66,7 +68,7 @@ impl Executable {
                 "Linux cannot run {path}, because a byte order mark precedes its `#!`"
             ));
         }
-        let interpreter = env_interpreter(&chunk[..count]);
+        let interpreter = EnvLine::parse(&chunk[..count]);
         let first_line = chunk.split(|byte| *byte == b'\n').next().unwrap_or_default();
         if first_line.starts_with(b"#!") && first_line.ends_with(b"\r") && interpreter.is_none() {
             return Err(format!(
@@ -98,18 +100,10 @@ pub(crate) fn shim_advice(path: &str) -> String {
     )
 }
 
-fn env_interpreter(start: &[u8]) -> Option<String> {
-    let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
-    match Vec::from_iter(str::from_utf8(line).ok()?.split_whitespace())[..] {
-        ["/usr/bin/env", name] => Some(name.into()),
-        _ => None,
-    }
-}
-
 /// A command whose executable has been found.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
-    /// The executable, after its interpreter if the user's `PATH` decides that.
+    /// The executable, after its interpreter and the other words of its first line if the user's `PATH` decides that.
     pub(crate) program: Vec<String>,
     pub(crate) arguments: Vec<String>,
     pub(crate) hash: u64,
@@ -120,8 +114,14 @@ impl CommandLine {
         let (name, arguments) = words.split_first().ok_or("the command is empty")?;
 
         let Executable { path, hash, interpreter } = Executable::find(name.as_ref())?;
-        let interpreter = interpreter.map(|name| Executable::find(name.as_ref())).transpose()?;
-        let program = interpreter.map(|it| it.path).into_iter().chain([path]).collect();
+        let mut program = Vec::new();
+        if let Some(line) = interpreter {
+            program.extend(line.prefix);
+            program.push(Executable::find(line.name.as_ref())?.path);
+            program.extend(line.arguments);
+        }
+        program.push(path);
+
         Ok(Self { program, arguments: arguments.to_vec(), hash })
     }
 

@@ -4,3 +4,4 @@ pub(crate) mod cache;
 pub(crate) mod directory_copy;
 pub(crate) mod executable;
 pub(crate) mod file_tree;
+mod shebang;

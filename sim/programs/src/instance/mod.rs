@@ -32,7 +32,7 @@ use self::{
 use crate::{
     host::executable::{CommandLine, shim_advice},
     launch::{
-        assertions::Catalog,
+        assertions::{Catalog, cut_off},
         placeholders::View,
         program_log::ProgramLog,
         recipe::{Readiness, Recipe},
@@ -47,6 +47,8 @@ use crate::{
 const MAX_REFUSALS: usize = 4;
 /// The time between SIGTERM and a kill.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
+
+const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off";
 
 /// The way in which the workload's requests reach a role.
 pub(crate) enum Entrance<S: Spec> {
@@ -190,6 +192,14 @@ impl<S: Spec> Instance<S> {
         for line in &step.sdk_lines {
             let is_set_up = self.role.assertions.read(line, &self.name, machine)?;
             self.is_ready |= is_set_up && matches!(recipe.readiness, Some(Readiness::Announced));
+        }
+
+        // The handler of a graceful stop may exit in the middle of anything.
+        if let Some(line) = step.cut_sdk_line.as_ref().filter(|_| self.restart_at.is_none()) {
+            return Err(cut_off(line, &self.name));
+        }
+        if recipe.accepts_assertions {
+            machine.set_final_gap(step.may_buffer_sdk_lines.then_some(BUFFERED_ASSERTIONS));
         }
         Ok(())
     }

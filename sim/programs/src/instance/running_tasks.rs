@@ -94,7 +94,7 @@ impl Progress {
         let Self::Command(mut command) = self else { return "there is no reply".into() };
         shell.kill(&mut command);
         format!(
-            "the command has not ended in time (`within` for a check, and else `liveness`). {}",
+            "the command has not ended in time (`within` for a check, `test_timeout` for a test command, `liveness` for an action). {}",
             command.log.ending()
         )
     }

@@ -173,6 +173,17 @@ impl Action {
     }
 }
 
+/// Gives a task the time limit of its role's test commands, if the role has set one.
+pub(crate) fn with_test_timeout(task: Task, timeout: Option<Duration>) -> Result<Task, String> {
+    match timeout {
+        None => Ok(task),
+        Some(timeout) if timeout.is_zero() || timeout > MAX_WITHIN => {
+            Err("`test_timeout` must be above 0, and at most an hour".into())
+        }
+        Some(timeout) => Ok(task.with_test_timeout(timeout)),
+    }
+}
+
 /// Lists the test commands of a directory, by name.
 pub(crate) fn test_commands(directory: &Path) -> Result<Vec<Definition>, String> {
     let unreadable =

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::lax_json::repaired;
 use crate::{supervision::SDK_FILE, text::excerpt};
 
 /// The maximum number of distinct assertions of a role, in all its runs.
@@ -24,6 +25,7 @@ const MAX_ASSERTIONS: usize = 4_096;
 struct Message {
     antithesis_assert: Option<Assertion>,
     antithesis_setup: Option<Value>,
+    antithesis_error: Option<Value>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -81,7 +83,13 @@ impl Catalog {
             return Ok(false);
         }
 
-        let message: Message = serde_json::from_slice(line).map_err(|error| {
+        let parsed =
+            serde_json::from_slice(line).or_else(|_| serde_json::from_str(&repaired(line)));
+        let message: Message = parsed.map_err(|error| {
+            if error.is_eof() {
+                return cut_off(line, node);
+            }
+
             let error = excerpt(error.to_string().as_bytes());
             Violation::new(
                 CONFIGURATION,
@@ -94,7 +102,16 @@ impl Catalog {
         if let Some(assertion) = message.antithesis_assert {
             self.evaluate(&assertion, node, machine)?;
         }
-        Ok(message.antithesis_setup.is_some_and(|setup| setup["status"] == "complete"))
+        if message.antithesis_error.is_some() {
+            machine.not_checked(&format!(
+                "its SDK has written an `antithesis_error` to {SDK_FILE}, and may have dropped assertions"
+            ));
+        }
+
+        // Older scripts write the status in place of the object.
+        Ok(message
+            .antithesis_setup
+            .is_some_and(|setup| setup == "complete" || setup["status"] == "complete"))
     }
 
     fn evaluate(
@@ -106,7 +123,8 @@ impl Catalog {
         let Assertion { assert_type, hit, must_hit, .. } = *assertion;
         let falsy =
             [json!(false), json!(null), json!(0), json!(0.0), json!(""), json!([]), json!({})];
-        let condition = !falsy.contains(&assertion.condition);
+        // A script may quote its condition.
+        let condition = !falsy.contains(&assertion.condition) && assertion.condition != "false";
 
         let (kind, is_reached) = match assert_type {
             AssertType::Always if hit && !condition => {
@@ -138,6 +156,15 @@ impl Catalog {
         machine.cover(name, is_reached);
         Ok(())
     }
+}
+
+/// Returns the error for a line that its process has never completed.
+pub(crate) fn cut_off(line: &[u8], node: &str) -> Violation {
+    let message = format!(
+        "{node} has written a line to {SDK_FILE} that is cut off; write each message as one line, and flush it: {}",
+        excerpt(line)
+    );
+    Violation::new(CONFIGURATION, message)
 }
 
 /// Returns whether a line is the one in which Python's SDK names its file on the standard output.

@@ -95,6 +95,7 @@ pub struct Program {
     restart: Option<Restart>,
     after: Vec<String>,
     tasks: Vec<Definition>,
+    test_timeout: Option<Duration>,
     /// The first mistake in its options.
     mistake: Option<String>,
 }
@@ -115,6 +116,7 @@ impl Program {
             restart: None,
             after: Vec::new(),
             tasks: Vec::new(),
+            test_timeout: None,
             mistake: None,
         }
     }
@@ -302,6 +304,12 @@ impl Program {
         // Their directory is read-only.
         self.recipe.environment.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert("1".into());
         self.assertions()
+    }
+
+    /// Sets the simulated time, at most an hour, that a test command may take without faults. Default: 10 minutes.
+    pub fn test_timeout(mut self, timeout: Duration) -> Self {
+        self.test_timeout = Some(timeout);
+        self
     }
 
     /// Stops the nodes one after another in each run, and restarts them as another executable.

@@ -11,7 +11,11 @@ use harness::{
 use super::{Program, ProgramNode, Restart};
 use crate::{
     host::executable::Executable,
-    instance::{Entrance, RoleProgram, driver::Route, task::TaskBody},
+    instance::{
+        Entrance, RoleProgram,
+        driver::Route,
+        task::{TaskBody, with_test_timeout},
+    },
     launch::{assertions::Catalog, recipe::Readiness, setup::Disks, target::UNSUPPORTED},
     operations::{NamedWorkload, vocabulary::JsonVocabulary},
     protocol::{Protocol, Tool},
@@ -148,7 +152,7 @@ impl Program {
                     definition.name
                 ));
             }
-            duties.tasks.push(task);
+            duties.tasks.push(with_test_timeout(task, self.test_timeout)?);
         }
         Ok(())
     }

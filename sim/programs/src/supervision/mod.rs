@@ -175,6 +175,10 @@ pub(crate) struct Step {
     pub(crate) gaps: Vec<String>,
     /// The lines that it has written to [`SDK_FILE`].
     pub(crate) sdk_lines: Vec<Vec<u8>>,
+    /// The start of a line there that a process has not completed, although it has succeeded.
+    pub(crate) cut_sdk_line: Option<Vec<u8>>,
+    /// Whether a process seems to hold such lines back.
+    pub(crate) may_buffer_sdk_lines: bool,
     /// The cores of the processes that signals have ended, or why one was not written.
     pub(crate) cores: Vec<Result<CoreFile, String>>,
     /// The limit that it has exceeded.

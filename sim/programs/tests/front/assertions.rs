@@ -91,7 +91,7 @@ fn prefixes_decide_when_commands_run() {
     directory.write_script("tests/helper_g", "exit 1");
     directory
         .run("run test.toml --seeds 8")
-        .assert_passes_with(r#"test command "finally_f": 8 of 8"#);
+        .assert_passes_with(r#"test command "finally_f": 4 of 4"#);
 
     directory.write_script("tests/parallel_driver_one", "mkdir lock && rmdir lock && : > driven");
     directory.edit("test.toml", "requests = 6", "requests = 30");

@@ -25,5 +25,7 @@ mod readers;
 mod regressions;
 mod search;
 mod start_up;
+mod status;
 mod stories;
+mod templates;
 mod workloads;

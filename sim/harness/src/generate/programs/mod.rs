@@ -5,6 +5,7 @@
 //! their faults at the [`sites`] that the rehearsal and the seed's earlier runs have passed.
 
 mod disturbances;
+mod ending;
 mod load;
 mod nemesis;
 mod power_limit;
@@ -102,7 +103,12 @@ impl Settings {
         // In this order, shrinking removes entire rounds first.
         plan.extension.faults.sort_by_key(|fault| fault.at_us);
         load::avoid_outages(&mut plan, random);
-        self.with_platform(plan)
+        let mut plan = self.with_platform(plan);
+
+        // The shapes of the runs repeat with each family, so each family shifts the turns.
+        let turn = seed.wrapping_add(seed / FAMILY_SEEDS + u64::from(round));
+        ending::plan_ending(&mut plan, turn);
+        plan
     }
 
     /// Returns whether a run boots as its family does. Those with fine timers test other boots, on their own links and disks.

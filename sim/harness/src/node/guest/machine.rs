@@ -1,6 +1,6 @@
 //! A guest's access to its machine during a step.
 
-use std::{any::Any, fmt::Display, ops::Range, sync::Arc, time::Duration};
+use std::{any::Any, fmt::Display, io::IsTerminal as _, ops::Range, sync::Arc, time::Duration};
 
 use super::network::Network;
 use crate::{
@@ -23,7 +23,10 @@ use crate::{
         host_reads::HostReads,
         wait_loops::WaitLoops,
     },
-    util::{random::derive_seed, text::one_line},
+    util::{
+        random::derive_seed,
+        text::{one_line, print_stderr},
+    },
 };
 
 /// The maximum number of lines that one step adds to a story.
@@ -173,7 +176,35 @@ impl Machine<'_> {
 
     /// Adds a line of its log to the story.
     pub fn log(&mut self, line: &str) {
+        self.show_line(line);
         self.annotate(|node| Annotation::Log { node, text: line.into() });
+    }
+
+    fn name(&self) -> String {
+        self.names().swap_remove(self.id() as usize - 1)
+    }
+
+    fn show_line(&self, line: &str) {
+        if let Some(status) = &self.context.live_status {
+            status.log(&self.name(), line);
+        }
+    }
+
+    /// Lets a user who is waiting know that the set-up of its disk begins.
+    pub fn announce_set_up(&self) {
+        if self.context.live_status.is_none() && std::io::stderr().is_terminal() {
+            print_stderr(&format!("setting up {}", self.name()));
+        }
+    }
+
+    /// Displays the progress of that set-up: its step, its simulated time, and any new line of its log.
+    pub fn show_set_up(&self, step: usize, elapsed: Duration, line: Option<&str>) {
+        if let Some(status) = &self.context.live_status {
+            status.advance(&format!("set-up step {step} of {}", self.name()), micros(elapsed));
+        }
+        if let Some(line) = line {
+            self.show_line(line);
+        }
     }
 
     /// Adds the stall of a thread to the story.
@@ -232,8 +263,22 @@ impl Machine<'_> {
 
     /// Lists something that the simulation has refused or does not control under `not checked`.
     pub fn not_checked(&mut self, what: &str) {
-        let gap = format!("{}: {}", self.context.site.role_name(), one_line(what));
+        let gap = self.gap(what);
         self.effects().gaps.push(gap);
+    }
+
+    /// Like [`not_checked`](Self::not_checked), but only if the run ends before the node's next call of this.
+    pub fn set_final_gap(&mut self, what: Option<&str>) {
+        let Some(link) = ProcessLink::current() else { return };
+        let mut gaps = link.run.final_gaps.borrow_mut();
+        match what {
+            Some(what) => gaps.insert(self.id(), self.gap(what)),
+            None => gaps.remove(&self.id()),
+        };
+    }
+
+    fn gap(&self, what: &str) -> String {
+        format!("{}: {}", self.context.site.role_name(), one_line(what))
     }
 
     /// Declares an assertion in the guest's code that a sweep must reach, and records whether this step has.

@@ -2,13 +2,13 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use super::{
-    Director, NodeRun,
-    tasks::{Assignment, TEST_TIMEOUT},
-};
+use super::{Director, NodeRun, tasks::Assignment};
 use crate::{
     check::violation::Violation,
-    node::task::{TaskKind, TestStage},
+    node::{
+        checks::CONFIGURATION,
+        task::{TaskKind, TestStage},
+    },
     record::tally::Tally,
     verdict::{outcomes, properties::check_history},
 };
@@ -37,7 +37,7 @@ impl FinalCheck<'_> {
             Self::Task(assignment) => match assignment.task.kind {
                 TaskKind::Check { within, .. } => within,
                 // A test command is only retried if its node has stopped.
-                TaskKind::Action { .. } | TaskKind::Test(_) => TEST_TIMEOUT,
+                TaskKind::Action { .. } | TaskKind::Test(_) => assignment.task.test_timeout,
             },
         }
     }
@@ -62,7 +62,7 @@ impl<'a> Director<'a> {
         while run.awaits_end() && self.tasks.is_idle() && self.retry_at().is_none_or(|at| at <= now)
         {
             let mut checks =
-                self.final_checks.take().unwrap_or_else(|| self.list_final_checks(now));
+                self.final_checks.take().map_or_else(|| self.list_final_checks(now), Ok)?;
             let Some(&check) = checks.remaining.front() else {
                 run.end_now();
                 break;
@@ -93,16 +93,9 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
-    fn list_final_checks(&self, now: Duration) -> FinalChecks<'a> {
+    fn list_final_checks(&self, now: Duration) -> Result<FinalChecks<'a>, Violation> {
         let mut tasks = self.assignments(|kind| matches!(kind, TaskKind::Check { .. }));
-
-        // These commands may assume that a driver has run.
-        if self.tasks.has_started_driver || !self.checks.tasks().any(|task| task.kind.is_driver()) {
-            tasks.extend(self.assignments(|kind| kind == TaskKind::Test(TestStage::Eventually)));
-            if !self.tasks.has_interrupted_test {
-                tasks.extend(self.assignments(|kind| kind == TaskKind::Test(TestStage::Finally)));
-            }
-        }
+        tasks.extend(self.final_commands()?);
 
         let convergence = self.checks.final_reads_limit.map(FinalCheck::Convergence);
         let has_reads =
@@ -114,7 +107,44 @@ impl<'a> Director<'a> {
             .chain(convergence)
             .chain(tasks.into_iter().map(FinalCheck::Task))
             .collect();
-        FinalChecks { remaining, since: now, retry_at: None }
+        Ok(FinalChecks { remaining, since: now, retry_at: None })
+    }
+
+    /// Returns the test commands that end the run. Each may destroy what another needs, so a generated plan chooses one.
+    fn final_commands(&self) -> Result<Vec<Assignment<'a>>, Violation> {
+        // They may assume that a driver has run.
+        if !self.tasks.has_started_driver && self.checks.tasks().any(|task| task.kind.is_driver()) {
+            return Ok(Vec::new());
+        }
+
+        let mut commands = self.assignments(|kind| kind == TaskKind::Test(TestStage::Eventually));
+        commands.extend(self.assignments(|kind| kind == TaskKind::Test(TestStage::Finally)));
+        let may_run = |command: &Assignment<'_>| {
+            command.task.kind == TaskKind::Test(TestStage::Eventually)
+                || !self.tasks.has_interrupted_test
+        };
+
+        let chosen = &self.plan.cluster.final_commands;
+        if chosen.is_empty() {
+            return Ok(commands.into_iter().filter(may_run).collect());
+        }
+
+        for name in chosen {
+            let is_named = |command: &&Assignment<'_>| {
+                let role = self.layout.role_of(command.node);
+                role.is_some_and(|role| command.task.qualified_name(&role.name) == *name)
+            };
+            let Some(command) = commands.iter().find(is_named) else {
+                let message = format!(
+                    "the scenario ends with {name:?}, but the test has no such `eventually_` or `finally_` command"
+                );
+                return Err(Violation::new(CONFIGURATION, message));
+            };
+            if may_run(command) {
+                return Ok(vec![*command]);
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Returns the result of the latest attempt at a check, or else begins one.
@@ -146,7 +176,8 @@ impl<'a> Director<'a> {
 
         let history =
             outcomes::history_text(self.checks, run.history(), &self.shared.link.errors.borrow());
-        let timeout = check.limit().max(MIN_ATTEMPT_TIMEOUT);
+        let is_test = matches!(assignment.task.kind, TaskKind::Test(_));
+        let timeout = if is_test { check.limit() } else { check.limit().max(MIN_ATTEMPT_TIMEOUT) };
         let has_started = self.start_task(run, assignment, history.into_bytes(), Some(timeout));
         (!has_started).then(|| Err("the node is down".into()))
     }

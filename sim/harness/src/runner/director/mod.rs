@@ -165,6 +165,9 @@ impl<'a> Director<'a> {
             let phase = if run.healed_at().is_none() { Phase::Load } else { Phase::Checks };
             self.shared.link.phase.set(phase);
         }
+        if let Some(status) = &self.checks.live_status {
+            status.advance(self.shared.link.phase.get().name(), at_us);
+        }
     }
 
     fn end_warm_up(&mut self, run: &mut NodeRun<'_>) {

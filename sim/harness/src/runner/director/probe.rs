@@ -8,7 +8,7 @@ use std::{collections::VecDeque, time::Duration};
 use super::{Director, NodeRun};
 use crate::{
     input::{fault::FaultKind, plan::PlannedKind},
-    node::{checks::micros, scenario::Call},
+    node::{checks::micros, layout::Layout, scenario::Call},
     platform::topology::NodeId,
     record::tally::Topic,
     util::random::Random,
@@ -34,6 +34,26 @@ enum ProbeStep {
     Pause(NodeId),
     Resume(NodeId),
     Restart(Vec<NodeId>),
+}
+
+fn steps_of(layout: &Layout<'_>) -> VecDeque<ProbeStep> {
+    let roles = layout.tested_roles();
+    let mut steps = VecDeque::new();
+    if roles.iter().any(|nodes| nodes.len() >= MIN_REPLICAS) {
+        for node in roles.concat().into_iter().take(MAX_PAUSED_NODES) {
+            steps.extend([ProbeStep::Pause(node), ProbeStep::Resume(node)]);
+        }
+    }
+
+    steps.extend(
+        roles.into_iter().filter(|nodes| layout.may_crash(nodes[0])).map(ProbeStep::Restart),
+    );
+    steps
+}
+
+/// Returns whether a cluster has a node that the probe would pause or restart.
+pub(crate) fn has_steps(layout: &Layout<'_>) -> bool {
+    !steps_of(layout).is_empty()
 }
 
 pub(super) struct RecoveryProbe {
@@ -124,22 +144,8 @@ impl Director<'_> {
     }
 
     fn begin_probe(&self, run: &mut NodeRun<'_>) -> RecoveryProbe {
-        let roles = self.layout.tested_roles();
-        let mut steps = VecDeque::new();
-        if roles.iter().any(|nodes| nodes.len() >= MIN_REPLICAS) {
-            for node in roles.concat().into_iter().take(MAX_PAUSED_NODES) {
-                steps.extend([ProbeStep::Pause(node), ProbeStep::Resume(node)]);
-            }
-        }
-        steps.extend(
-            roles
-                .into_iter()
-                .filter(|nodes| self.layout.may_crash(nodes[0]))
-                .map(ProbeStep::Restart),
-        );
-
         let mut probe = RecoveryProbe {
-            steps,
+            steps: steps_of(&self.layout),
             began: Duration::ZERO,
             recovery: Duration::ZERO,
             successes: 0,

@@ -2,7 +2,7 @@
 //!
 //! Requests wait for its end. A fault that is due before then is skipped, so a job that fails is a mistake in the test.
 
-use super::{Director, NodeRun, START_UP_US, tasks::TEST_TIMEOUT};
+use super::{Director, NodeRun, START_UP_US};
 use crate::{
     explore::swarm::pick,
     node::{
@@ -11,6 +11,7 @@ use crate::{
     },
     record::tally::Topic,
     util::random::Random,
+    verdict::escapes::NOT_CHECKED,
 };
 
 /// A start-up that has not ended.
@@ -80,7 +81,7 @@ impl Director<'_> {
         let commands = self.assignments(|kind| kind == TaskKind::Test(TestStage::First));
         if !commands.is_empty() {
             let command = pick(&commands, &mut Random::new(self.plan.seed, "first command"));
-            self.start_task(run, command, Vec::new(), Some(TEST_TIMEOUT));
+            self.start_task(run, command, Vec::new(), Some(command.task.test_timeout));
         }
     }
 
@@ -97,6 +98,12 @@ impl Director<'_> {
             run.heal_now();
         } else if run.healed_at().is_none() {
             run.world_mut().aim_at_files(&self.plan.extension.aimed);
+        } else if self.checks.tasks().any(|task| task.kind == TaskKind::Test(TestStage::First)) {
+            // The rehearsal has measured only one of the first commands.
+            let gap = format!(
+                "{NOT_CHECKED}the faults and drivers of some runs, whose `first_` command outlasted them (`warm_up`)"
+            );
+            run.world_mut().tally.add_checks(gap, 1);
         }
     }
 }

@@ -17,9 +17,6 @@ use crate::{
     verdict::{escapes::NOT_CHECKED, outcomes},
 };
 
-/// The time limit of a test command that no fault can delay.
-pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
-
 /// The maximum number of tasks that run on a node at once.
 const MAX_RUNNING: usize = 8;
 
@@ -53,6 +50,11 @@ pub(super) struct Tasks<'a> {
 impl Tasks<'_> {
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_empty()
+    }
+
+    fn has_running_test(&self) -> bool {
+        let is_test = |task: &Task| matches!(task.kind, TaskKind::Test(_));
+        self.running.values().any(|it| !it.is_canceled && is_test(it.assignment.task))
     }
 
     /// Returns whether the running tasks allow another to start.
@@ -160,6 +162,11 @@ impl<'a> Director<'a> {
             }
         }
         self.shared.has_running_tasks.set(!self.tasks.is_idle());
+
+        // A test command has a time limit of its own, which may be longer than the cluster's.
+        if self.tasks.has_running_test() {
+            run.control_mut().busy_at_us = run.world().at();
+        }
     }
 
     fn drop_lost_tasks(&mut self, run: &mut NodeRun<'_>) {
@@ -177,12 +184,17 @@ impl<'a> Director<'a> {
 
     fn cancel_overdue_tasks(&mut self, run: &mut NodeRun<'_>) {
         // A planned task has no limit while faults may delay it.
-        let after_healing =
-            run.healed_at().map(|at| Duration::from_micros(at + self.checks.time_limit_us()));
+        let healed_at = run.healed_at().map(Duration::from_micros);
+        let liveness_limit = Duration::from_micros(self.checks.time_limit_us());
 
         for (id, execution) in self.tasks.running.iter_mut().filter(|(_, it)| !it.is_canceled) {
-            execution.deadline = execution.deadline.or(after_healing);
-            let node = execution.assignment.node;
+            let Assignment { task, node } = execution.assignment;
+            let is_awaited =
+                self.plan.cluster.awaits_tests && matches!(task.kind, TaskKind::Test(_));
+            let limit =
+                if is_awaited { task.test_timeout.max(liveness_limit) } else { liveness_limit };
+            execution.deadline = execution.deadline.or(healed_at.map(|at| at + limit));
+
             if execution.deadline.is_some_and(|at| at <= run.world().elapsed())
                 && let Some(host) = run.world().hosts.node(node)
             {

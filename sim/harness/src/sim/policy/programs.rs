@@ -22,7 +22,10 @@ use crate::{
     runner::{Runner, director::probe::RECOVERY_US},
     sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation, summary::AIMED_RUN},
     story::timeline,
-    util::panics::quiet_this_thread,
+    util::{
+        panics::quiet_this_thread,
+        text::{one_line, truncated},
+    },
     verdict::{
         drift,
         escapes::NOT_CHECKED,
@@ -217,7 +220,15 @@ impl ProgramPolicy<'_> {
     /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
-        let line = format!("seed {seed} fails: {}", violation.property);
+        // The seed of `doctor` has other runs in a sweep.
+        let subject = if self.sim.settings.is_fault_free {
+            "the run without faults".into()
+        } else {
+            format!("seed {seed}")
+        };
+        let summary = truncated(one_line(violation.what.lines().next().unwrap_or_default()));
+        let line = format!("{subject} fails: {} ({summary})", violation.property);
+
         let path = self.sim.output.checkpoint(Some(seed));
         let is_wanted = self.sim.output.is_command_line && violation.property != CONFIGURATION;
 

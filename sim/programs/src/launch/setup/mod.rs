@@ -7,20 +7,19 @@ mod cache;
 
 use std::{
     collections::BTreeMap,
-    io::IsTerminal as _,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
-use harness::{
-    guest::{HostReads, LoneMachine, Machine},
-    low_level::text::print_stderr,
-};
+use harness::guest::{HostReads, LoneMachine, Machine};
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::cache::{Cache, PreparedDisk, Reports};
 use super::{
-    assertions::Catalog, node_command::NodeCommand, placeholders::View, recipe::Recipe,
+    assertions::{Catalog, cut_off},
+    node_command::NodeCommand,
+    placeholders::View,
+    recipe::Recipe,
     target::Supervisor,
 };
 use crate::{
@@ -102,9 +101,7 @@ fn load_or_prepare(
         return Ok(disk);
     }
 
-    if std::io::stderr().is_terminal() {
-        print_stderr(&format!("setting up {name}"));
-    }
+    node.announce_set_up();
     let loops = launch.wait_loops.clone();
     let disk = loops.attempt(|| prepare(recipe, view, &mut launch, node))?;
 
@@ -141,7 +138,9 @@ fn prepare(
             NodeCommand::start(step, Vec::new(), recipe, &host.machine(), &mut supervisor)
                 .map_err(|error| format!("{subject} cannot start: {error}"))?;
 
-        if let Err(what) = run_to_end(&mut command, &mut host, &mut supervisor, &mut reports) {
+        let show = |elapsed, line: Option<&str>| node.show_set_up(number, elapsed, line);
+        if let Err(what) = run_to_end(&mut command, &mut host, &mut supervisor, &mut reports, show)
+        {
             command.kill(&mut supervisor, &host.machine());
             return Err(format!("{subject} {what}. {}", command.log.ending()));
         }
@@ -158,16 +157,19 @@ fn run_to_end(
     host: &mut LoneMachine,
     supervisor: &mut Supervisor,
     reports: &mut Reports,
+    show: impl Fn(Duration, Option<&str>),
 ) -> Result<(), String> {
     let began = std::time::Instant::now();
     let catalog = Catalog::default();
     let mut sdk_bytes = 0;
+    show(host.machine().uptime(), None);
 
     while began.elapsed() < REAL_TIME_LIMIT {
         let mut machine = host.machine();
         let step = supervisor.run(machine.uptime(), machine.now(), false);
         reports.gaps.extend(step.gaps);
-        command.take_lines(&machine);
+        show(machine.uptime(), command.take_lines(&machine).last().map(String::as_str));
+
         for line in step.sdk_lines {
             catalog
                 .read(&line, "its node", &mut machine)
@@ -180,6 +182,10 @@ fn run_to_end(
                 ));
             }
             reports.sdk_lines.push(String::from_utf8_lossy(&line).into());
+        }
+
+        if let Some(line) = step.cut_sdk_line {
+            return Err(format!("violates {}", cut_off(&line, "its node")));
         }
 
         match (step.failure, command.exit()) {

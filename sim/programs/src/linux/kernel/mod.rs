@@ -12,6 +12,7 @@
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
 //! | `fs`, `channel` | The tree of paths, and locks; the buffers of pipes |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
+//! | `sdk_messages` | The messages of Antithesis's SDKs that processes are writing |
 
 pub(crate) mod channel;
 pub(crate) mod clock;
@@ -26,6 +27,7 @@ mod pending;
 pub(crate) mod readiness;
 mod recorder;
 pub(crate) mod routines;
+mod sdk_messages;
 pub(crate) mod socket;
 pub(crate) mod state;
 pub(crate) mod threads;

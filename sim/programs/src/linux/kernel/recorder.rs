@@ -16,13 +16,14 @@ use nix::{errno::Errno, sys::signal::Signal};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes as _;
 
+use super::sdk_messages::{MAX_MESSAGE_BYTES, SdkMessages, begins_with_message};
 use crate::{
     linux::{
         abi::{Call, Id, errno_of},
         trace::signal_symbol,
     },
     supervision::{
-        Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, Step, TraceLine,
+        Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, SDK_FILE, Step, TraceLine,
         stall::{NoteKind, OrderNote, Stall},
     },
 };
@@ -49,6 +50,7 @@ pub(crate) struct Recorder {
     /// The commands that run beside the program, by their first processes.
     commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
     pub(crate) accepts_assertions: bool,
+    pub(crate) sdk_messages: SdkMessages,
     pub(crate) core_prefix: Option<PathBuf>,
     core_count: usize,
 }
@@ -71,7 +73,8 @@ impl Recorder {
 
     pub(crate) fn end_step(&mut self, deadline: Option<Duration>) -> Step {
         let digest = Some(self.digest).filter(|digest| *digest != self.digest_before_step);
-        Step { deadline, digest, ..std::mem::take(&mut self.step) }
+        let may_buffer_sdk_lines = self.sdk_messages.may_be_buffered();
+        Step { deadline, digest, may_buffer_sdk_lines, ..std::mem::take(&mut self.step) }
     }
 
     /// Returns whether the program has exited, or has exceeded a limit.
@@ -196,9 +199,27 @@ impl Recorder {
         Ok(())
     }
 
-    pub(crate) fn record_sdk_line(&mut self, line: Vec<u8>) {
-        self.buffered_bytes += line.len();
-        self.step.sdk_lines.push(line);
+    /// Adds what a process has written to the SDKs' file.
+    pub(crate) fn record_sdk_output(&mut self, process: Id, bytes: &[u8]) -> Result<(), Errno> {
+        let Some(messages) = self.sdk_messages.extend(process, bytes) else {
+            let mib = MAX_MESSAGE_BYTES >> 20;
+            return self.exceed(format!("has written an assertion of more than {mib} MiB"));
+        };
+
+        self.buffered_bytes += messages.iter().map(Vec::len).sum::<usize>();
+        self.step.sdk_lines.extend(messages);
+        Ok(())
+    }
+
+    pub(crate) fn record_cut_sdk_line(&mut self, start: Vec<u8>) {
+        self.step.cut_sdk_line.get_or_insert(start);
+    }
+
+    /// Reports a write to one of the node's own files, if it is meant for the SDKs' file.
+    pub(crate) fn check_for_assertion(&mut self, bytes: &[u8]) {
+        if self.accepts_assertions && begins_with_message(bytes) {
+            self.report(format!("writes assertions to a file other than {SDK_FILE}"));
+        }
     }
 
     pub(crate) fn log(&mut self, bytes: &[u8]) -> Result<(), Errno> {

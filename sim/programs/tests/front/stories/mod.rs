@@ -109,7 +109,8 @@ fn failure_is_announced_and_saved_before_the_sweep_ends() {
         .unwrap();
 
     let lines = BufReader::new(sweep.stderr.take().unwrap()).lines();
-    let mut lines = Vec::from_iter(lines.take(2).map(Result::unwrap));
+    let lines = lines.map(Result::unwrap).filter(|line| !line.contains("rehearsal"));
+    let mut lines = Vec::from_iter(lines.take(2));
     sweep.kill().unwrap();
     sweep.wait().unwrap();
 

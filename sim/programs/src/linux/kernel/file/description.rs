@@ -147,6 +147,8 @@ impl Description {
             return self.file.borrow_mut().write(context, 0, bytes);
         };
 
+        context.recorder.check_for_assertion(&bytes);
+
         let at = if self.flags().contains(OFlag::O_APPEND) {
             file.inode.length().map_err(errno_of)?
         } else {

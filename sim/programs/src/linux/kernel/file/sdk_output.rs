@@ -1,22 +1,30 @@
 //! The file to which Antithesis's SDKs write their assertions. No truncation or power failure loses a line of it.
+//!
+//! Once it is open, it is a terminal. Some SDKs never flush, and only then do libc and most interpreters write each line at once.
 
-use std::collections::BTreeMap;
-
-use libc::S_IFREG;
+use libc::S_IFCHR;
 use nix::errno::Errno;
-use serde::de::IgnoredAny;
 
 use super::interface::{Context, File};
-use crate::linux::{
-    abi::{Id, SignalSet},
-    kernel::{fs::status::Status, readiness::Readiness},
+use crate::{
+    linux::{
+        abi::{OFlag, SignalSet, allows_writes},
+        kernel::{
+            fs::status::Status, readiness::Readiness, recorder::Recorder, sdk_messages::Unwritten,
+        },
+    },
+    supervision::SDK_FILE,
 };
 
-const MAX_LINE_BYTES: usize = 1 << 20;
+pub(crate) struct SdkOutput {
+    unwritten: Option<Unwritten>,
+}
 
-/// The line that each process is writing. Some SDKs need several calls for one, and a child inherits the descriptor.
-#[derive(Default)]
-pub(crate) struct SdkOutput(BTreeMap<Id, Vec<u8>>);
+impl SdkOutput {
+    pub(crate) fn open(recorder: &Recorder, flags: OFlag) -> Self {
+        Self { unwritten: allows_writes(flags).then(|| recorder.sdk_messages.mark_unwritten()) }
+    }
+}
 
 impl File for SdkOutput {
     fn is_seekable(&self) -> bool {
@@ -28,7 +36,11 @@ impl File for SdkOutput {
     }
 
     fn status(&self, number: u64) -> Result<Status, Errno> {
-        Ok(Status::made_up(number, S_IFREG | 0o666, 0))
+        Ok(Status::made_up(number, S_IFCHR | 0o666, 0))
+    }
+
+    fn read_only_path(&self) -> Option<&str> {
+        Some(SDK_FILE)
     }
 
     fn read(&mut self, _: &mut Context<'_>, _: u64, _: usize) -> Result<Vec<u8>, Errno> {
@@ -36,27 +48,8 @@ impl File for SdkOutput {
     }
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
-        let mut line = self.0.remove(&context.process).unwrap_or_default();
-        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            line.extend(part);
-            if line.len() > MAX_LINE_BYTES {
-                return context.recorder.exceed(format!(
-                    "has written an assertion of more than {} MiB",
-                    MAX_LINE_BYTES >> 20
-                ));
-            }
-
-            // A complete object counts at once, because its line break may never follow.
-            let is_object =
-                || line.ends_with(b"}") && serde_json::from_slice::<IgnoredAny>(&line).is_ok();
-            if line.ends_with(b"\n") || is_object() {
-                context.recorder.record_sdk_line(std::mem::take(&mut line));
-            }
-        }
-
-        if !line.is_empty() {
-            self.0.insert(context.process, line);
-        }
+        drop(self.unwritten.take());
+        context.recorder.record_sdk_output(context.process, &bytes)?;
         Ok(bytes.len())
     }
 }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `/data` | The node's volume, which faults reach |
 //! | `/tmp`, `/var/tmp`, `/run`, `/dev/shm` | A volume that is empty after each power failure. It lies over the host's entries that the command names |
+//! | `/dev/antithesis`, but for the SDKs' file | On that volume too, if assertions are on |
 //! | `/proc`, `/sys`, `/dev`, some files of `/etc` | Made up, and the same on every host |
 //! | All others | The host's, read-only |
 
@@ -15,7 +16,7 @@ use nix::errno::Errno;
 
 use crate::{
     linux::{abi::errno_of, kernel::clock::Clock, platform::HostFiles},
-    supervision::{Launch, TEMPORARY_DIRECTORIES},
+    supervision::{Launch, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES},
 };
 
 /// The native library that Antithesis's SDKs would prefer to their file. No node has it.
@@ -174,6 +175,17 @@ impl TemporaryFiles {
         Self { volume, copied: BTreeSet::new() }
     }
 
+    /// Creates the directory of the SDKs' file, with a stand-in for that. A listing shows it, and it keeps the directory in place.
+    fn install_sdk_directory(&self) {
+        let path = &SDK_FILE[1..];
+        if self.volume.status(path).is_err() {
+            let installed = self.volume.install(path, &[]);
+            installed
+                .and_then(|()| self.volume.open("dev")?.set_mode(0o555))
+                .expect("a new volume has space");
+        }
+    }
+
     fn has_copy_of(&self, path: &str) -> bool {
         let ancestors = path.match_indices('/').map(|(end, _)| &path[..end]);
         ancestors.chain([path]).any(|ancestor| self.copied.contains(ancestor))
@@ -191,6 +203,10 @@ pub(crate) struct Namespace {
 
 impl Namespace {
     pub(crate) fn new(data: Volume, temporary: TemporaryFiles, launch: &Launch) -> Self {
+        if launch.accepts_assertions {
+            temporary.install_sdk_directory();
+        }
+
         Self {
             data,
             temporary,
@@ -239,6 +255,12 @@ impl Namespace {
         }
     }
 
+    /// Returns the file that takes the changes to the attributes of a made-up one, if there is any.
+    pub(crate) fn stand_in_of(&self, location: &Location) -> Option<OwnPath> {
+        matches!(location, Location::System(path) if path == SDK_FILE)
+            .then(|| self.temporary_path(SDK_FILE))
+    }
+
     /// Returns the location of an absolute path that is already resolved.
     pub(crate) fn location_of(&self, path: &str) -> Location {
         if self.is_shown(path) && !self.temporary.has_copy_of(path) {
@@ -249,7 +271,9 @@ impl Namespace {
                 volume: self.data.clone(),
                 path: rest.into(),
             })
-        } else if is_temporary_path(path) {
+        } else if is_temporary_path(path)
+            || within(path, SDK_DIRECTORY).is_some() && path != SDK_FILE
+        {
             Location::Own(self.temporary_path(path))
         } else if is_system_path(path) {
             Location::System(path.into())

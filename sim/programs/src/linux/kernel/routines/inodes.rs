@@ -63,7 +63,10 @@ impl Kernel {
     /// Opens a file that exists, and that the program may change.
     pub(crate) fn open_own(&mut self, location: Location) -> Result<OwnFile, Errno> {
         self.status_at(&location)?;
-        self.require_own(location)?.open()
+        match self.namespace.stand_in_of(&location) {
+            Some(stand_in) => stand_in.open(),
+            None => self.require_own(location)?.open(),
+        }
     }
 
     pub(crate) fn create_inode(

@@ -45,6 +45,7 @@ impl Kernel {
     /// Ends a process with a wait status.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
         self.abandon_shared_mutexes(id);
+        self.end_sdk_message(id, status);
         for thread in self.threads.threads_of(id) {
             self.explain_end_of_stall(thread);
         }

@@ -11,6 +11,7 @@ pub(crate) mod paths;
 mod preemption;
 mod process_files;
 mod robust_mutexes;
+mod sdk;
 mod stalls;
 pub(crate) mod system_files;
 mod tracing;

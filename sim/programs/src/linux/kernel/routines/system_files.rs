@@ -13,7 +13,7 @@ use crate::{
             state::Kernel,
         },
     },
-    supervision::{SDK_DIRECTORY, SDK_FILE, USER, USER_PROGRAMS},
+    supervision::{SDK_FILE, USER, USER_PROGRAMS},
 };
 
 /// The names in `/proc` that depend on the kernel's configuration or on the moment, so that programs expect them to be
@@ -132,11 +132,9 @@ impl Kernel {
     pub(crate) fn system_file(&mut self, path: &str) -> Option<SystemFile> {
         let text = |text| Some(SystemFile::Text(text));
         match path {
-            SDK_DIRECTORY => self.recorder.accepts_assertions.then(|| directory(["sdk.jsonl"])),
             SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
-            SDK_LIBRARY if !self.recorder.accepts_assertions => {
-                self.recorder
-                    .report("uses an SDK of Antithesis, whose assertions are off (`assertions`)");
+            SDK_LIBRARY => {
+                self.check_sdk_start();
                 None
             }
             USER_PROGRAMS => Some(SystemFile::Directory(Vec::new())),

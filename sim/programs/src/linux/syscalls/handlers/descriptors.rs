@@ -16,7 +16,7 @@ use super::{
 use crate::linux::{
     abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
     kernel::{
-        file::{eventfd::EventFd, pipe::Pipe},
+        file::{eventfd::EventFd, pipe::Pipe, sdk_output::SdkOutput},
         routines::call::{OK, Outcome, value},
         state::Kernel,
     },
@@ -135,6 +135,7 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
 pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadic) -> Outcome {
     let description = kernel.description(fd)?;
     let request = c_ulong::from(request);
+    let is_terminal = description.downcast::<SdkOutput>().is_some();
 
     match request {
         FIONBIO => {
@@ -155,7 +156,10 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         TIOCOUTQ => count_in_flight(kernel, &description, argument.get()),
         FICLONE => Err(Errno::ENOTSUP),
 
-        // Nothing is a terminal.
+        // Only the SDKs' file is a terminal, whose `termios` and `winsize` are all zeros. glibc asks for either form of the first.
+        TCGETS if is_terminal => kernel.store(argument.get(), &[0_u8; 36]),
+        TCGETS2 if is_terminal => kernel.store(argument.get(), &[0_u8; 44]),
+        TIOCGWINSZ if is_terminal => kernel.store(argument.get(), &[0_u8; 8]),
         TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP => Err(Errno::ENOTTY),
         SIOCGIFCONF => list_interfaces(kernel, argument.get()),
         SIOCGIFNAME..=SIOCGIFINDEX => describe_interface(kernel, request, argument.get()),

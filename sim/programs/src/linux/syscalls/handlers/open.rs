@@ -116,7 +116,9 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
             None => reopen_stream(kernel, fd, flags),
         },
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
-        (Some(SystemFile::SdkOutput), _) => value(kernel.install(SdkOutput::default(), flags)?),
+        (Some(SystemFile::SdkOutput), _) => {
+            value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
+        }
         (Some(SystemFile::Text(text)), _) if !writes => {
             value(kernel.install(TextFile(text), flags)?)
         }
