@@ -80,7 +80,7 @@ pub(super) enum Command {
     /// Run one command on a simulated node, in a copy of the current directory.
     ///
     /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or exceeds a limit, and with 2 if
-    /// it cannot start.
+    /// it cannot start. `cargo test` and `go test` build once on this machine, and only their test programs are simulated.
     Exec(Exec),
     /// Check a recorded history: our JSON lines, or Jepsen's EDN, JSON, history.txt or log.
     Check(Check),
@@ -176,6 +176,9 @@ pub(super) struct Exec {
     /// Run the seed and the stalls that a search has saved in this file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "time", "no_breakpoints"])]
     pub(super) stalls: Option<PathBuf>,
+    /// Run only this one of the test programs of `cargo test` or `go test`, as a failure names it.
+    #[arg(long, value_name = "PROGRAM")]
+    pub(super) only: Option<String>,
     /// Keep breakpoints out of the program's code. Threads then stall only after system calls.
     #[arg(long)]
     pub(super) no_breakpoints: bool,

@@ -12,8 +12,17 @@ use super::{
 
 /// Runs `orrery-sim` with the arguments of the process.
 pub fn main() -> ExitCode {
+    let outcome = exec::run_as_hook().unwrap_or_else(|| run(Cli::parse().command));
+
+    outcome.unwrap_or_else(|error| {
+        harness::low_level::text::print_stderr(&format!("error: {error}"));
+        ExitCode::from(2)
+    })
+}
+
+fn run(command: Command) -> Result<ExitCode, String> {
     let succeeded = |()| ExitCode::SUCCESS;
-    let outcome = match Cli::parse().command {
+    match command {
         Command::Demo { directory, example } => demo::run(&directory, example),
         Command::Init { directory, example } => init::run(&directory, example).map(succeeded),
         Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
@@ -27,10 +36,5 @@ pub fn main() -> ExitCode {
         Command::Check(arguments) => check::run(&arguments),
         Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),
         Command::Man { directory } => manual::man_pages(Cli::command(), &directory).map(succeeded),
-    };
-
-    outcome.unwrap_or_else(|error| {
-        harness::low_level::text::print_stderr(&format!("error: {error}"));
-        ExitCode::from(2)
-    })
+    }
 }

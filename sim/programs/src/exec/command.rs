@@ -2,21 +2,28 @@
 
 use std::{
     cell::RefCell,
-    io::Cursor,
+    fs::File,
+    io::{Cursor, Read as _},
     path::{Component, Path, PathBuf},
     rc::Rc,
     sync::Arc,
     time::Duration,
 };
 
+use harness::guest::ROOT;
+
 use super::{
-    job::{Job, Observation},
+    job::{CopiedProgram, Job, Observation},
     outcome::{Ending, Error, Output},
+    project::Project,
     schedule::Schedule,
     shrink::Shrinker,
 };
 use crate::{
-    host::{directory_copy::DirectoryCopy, executable::Executable},
+    host::{
+        directory_copy::{DirectoryCopy, Source, canonical},
+        executable::Executable,
+    },
     launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
     supervision::{Event, Input},
 };
@@ -37,6 +44,8 @@ pub struct Command {
     input: Arc<[u8]>,
     directory: Option<PathBuf>,
     read_only: Vec<PathBuf>,
+    /// Where it starts, if it is to run in place.
+    in_place_start: Option<PathBuf>,
     timeout: Duration,
 }
 
@@ -50,6 +59,7 @@ impl Command {
             input: Arc::default(),
             directory: None,
             read_only: Vec::new(),
+            in_place_start: None,
             timeout: DEFAULT_TIMEOUT,
         }
     }
@@ -77,10 +87,13 @@ impl Command {
         self
     }
 
-    /// Starts it in a copy of a directory, of at most 3,000 entries and 128 MiB. Default: an empty directory.
+    /// Starts it in a copy of a directory. Default: an empty directory.
     ///
     /// `.git`, `node_modules`, virtual environments and build directories with a `CACHEDIR.TAG` are
     /// [read-only](Self::read_only). Hidden directories with that tag are left out.
+    ///
+    /// A directory of more than 3,000 entries or 128 MiB is not copied. The command then runs at the directory's own path, where
+    /// each change goes to a copy of the file in memory.
     pub fn directory(mut self, path: impl AsRef<Path>) -> Self {
         self.directory = Some(path.as_ref().into());
         self
@@ -89,6 +102,12 @@ impl Command {
     /// Replaces a path within the directory by a link to the original, which can only be read, and may have any size.
     pub fn read_only(mut self, path: impl AsRef<Path>) -> Self {
         self.read_only.push(path.as_ref().into());
+        self
+    }
+
+    /// Runs it at the real path of its directory, from `start`, which is absolute or relative to that.
+    pub(crate) fn in_place(mut self, start: impl AsRef<Path>) -> Self {
+        self.in_place_start = Some(start.as_ref().into());
         self
     }
 
@@ -205,30 +224,85 @@ impl Command {
         }
         self.recipe.validate()?;
 
-        let recipe = self.resolve()?;
-        let copy = match &self.directory {
-            Some(directory) => DirectoryCopy::read(directory, &self.read_only)?,
-            None if self.read_only.is_empty() => DirectoryCopy::default(),
-            None => return Err("`read_only` needs a `directory`".into()),
-        };
-        Ok(Job { recipe, copy, timeout: self.timeout })
-    }
-
-    /// Returns the recipe with its executable.
-    fn resolve(&self) -> Result<Recipe, String> {
         let is_relative_path = self.program.is_relative() && self.program.components().count() > 1;
         let base = self.directory.as_ref().filter(|_| is_relative_path);
         let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
-        let mut recipe =
-            Recipe { executable: Some(Executable::find(&on_host)?.path), ..self.recipe.clone() };
+        let executable = Executable::find(&on_host)?.path;
 
-        // A script finds its neighbors by its own path, so it must run from the copy. A node's first program is the host's.
-        if base.is_some() && self.program.components().all(|part| part != Component::ParentDir) {
-            let launcher =
-                ["-c", r#"exec "$0" "$@""#, &self.program.to_string_lossy()].map(literal);
-            recipe.arguments.splice(..0, launcher);
-            recipe.executable = Some("/bin/sh".into());
+        let mut job = Job {
+            recipe: Recipe { executable: Some(executable.clone()), ..self.recipe.clone() },
+            copy: DirectoryCopy::default(),
+            project: None,
+            copied_program: None,
+            timeout: self.timeout,
+            copy_failure: None,
+        };
+        match &self.directory {
+            Some(directory) => self.add_directory(&mut job, directory, executable.as_ref())?,
+            None if self.read_only.is_empty() => {}
+            None => return Err("`read_only` needs a `directory`".into()),
         }
-        Ok(recipe)
+
+        let is_below = self.program.components().all(|part| part != Component::ParentDir);
+        if base.is_some() && is_below && job.project.is_none() {
+            self.run_from_copy(&mut job, executable);
+        }
+        Ok(job)
     }
+
+    /// Gives a job its directory: in place or as a copy, whichever is wanted, or else the other.
+    fn add_directory(
+        &self,
+        job: &mut Job,
+        directory: &Path,
+        executable: &Path,
+    ) -> Result<(), String> {
+        let source = Source::resolve(directory, &self.read_only)?;
+        let start = match &self.in_place_start {
+            Some(start) => canonical(&source.root.join(start))?,
+            None => source.root.clone(),
+        };
+
+        if self.in_place_start.is_some() {
+            match Project::around(&source, &start, executable) {
+                Ok(project) => {
+                    job.project = Some(project);
+                    return Ok(());
+                }
+                // A copy starts only at its top.
+                Err(cause) if start != source.root => return Err(cause),
+                Err(_) => {}
+            }
+        }
+
+        match DirectoryCopy::of(&source) {
+            Ok(copy) => job.copy = copy,
+            Err(error) => {
+                job.copy_failure = Some(error.to_string());
+                let project = Project::around(&source, &start, executable);
+                job.project = Some(project.map_err(|_| error.with_advice())?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a job run the copy of its program, because that finds its neighbors by its own path.
+    fn run_from_copy(&self, job: &mut Job, original: String) {
+        let name = self.program.to_string_lossy().into_owned();
+
+        // The real kernel starts a node's first program, and would look for a script among the host's files.
+        if is_script(&original) {
+            let launcher = ["-c", r#"exec "$0" "$@""#, &name].map(literal);
+            job.recipe.arguments.splice(..0, launcher);
+            job.recipe.executable = Some("/bin/sh".into());
+        } else {
+            job.recipe.executable = Some(format!("{ROOT}/{name}"));
+            job.copied_program = Some(CopiedProgram { name, original });
+        }
+    }
+}
+
+fn is_script(path: &str) -> bool {
+    let mut start = [0; 2];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *b"#!"
 }

@@ -19,6 +19,7 @@ use harness::{
 use super::{
     attempts::Attempts,
     outcome::{Ending, Output},
+    project::Project,
     schedule::{MAX_STALLS, Schedule},
 };
 use crate::{
@@ -29,7 +30,7 @@ use crate::{
         target::Supervisor,
     },
     supervision::{
-        Event, Exit, Input, MAX_GAPS, Mode, Step,
+        Event, Exit, Input, Launch, MAX_GAPS, Mode, Step,
         stall::{OrderNote, Stall},
     },
 };
@@ -43,8 +44,20 @@ pub(crate) type Sink<'a> = &'a mut dyn FnMut(Event) -> Result<(), Ending>;
 
 pub(crate) struct Job {
     pub(super) recipe: Recipe,
+    /// The first files of its disk, which are none if it runs in place.
     pub(super) copy: DirectoryCopy,
+    pub(super) project: Option<Project>,
+    pub(super) copied_program: Option<CopiedProgram>,
     pub(super) timeout: Duration,
+    /// Why it runs in place, unless that was requested.
+    pub(crate) copy_failure: Option<String>,
+}
+
+/// An ELF file that runs from the copy.
+pub(super) struct CopiedProgram {
+    /// Its relative path, as the command has it.
+    pub(super) name: String,
+    pub(super) original: String,
 }
 
 /// What a run observes beside the command's output.
@@ -111,13 +124,31 @@ impl Job {
         launch.wait_loops = attempts.loops.clone();
         launch.cores = schedule.cores();
         launch.core_prefix = observation.core_prefix(schedule.seed);
-        launch.host_paths.extend(self.copy.shown.iter().filter_map(|it| temporary_entry(it)));
+        self.add_files(&mut launch);
 
         let mut supervisor =
             Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
                 .map_err(|violation| violation.what)?;
         supervisor.stall_threads(&schedule.stalling, observation.traces);
         Ok(supervisor)
+    }
+
+    /// Adds the files of the host that the command sees, and the place at which it starts.
+    fn add_files(&self, launch: &mut Launch) {
+        let program = launch.program.as_mut().expect("a command has a program");
+        launch.host_paths.extend(self.copy.shown.iter().filter_map(|path| temporary_entry(path)));
+
+        if let Some(copied) = &self.copied_program {
+            program.words[0].clone_from(&copied.name);
+            program.original = Some(copied.original.clone());
+        }
+
+        if let Some(project) = &self.project {
+            program.directory = Some(project.start.clone());
+            launch.host_paths.extend_from_slice(&project.roots);
+            launch.hidden.extend_from_slice(&project.hidden);
+            launch.read_only.extend_from_slice(&project.read_only);
+        }
     }
 
     /// Returns the ending of a command that has had this step, or else moves the clock to its next.

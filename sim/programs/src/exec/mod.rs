@@ -16,6 +16,7 @@ mod attempts;
 mod command;
 pub(crate) mod job;
 mod outcome;
+pub(crate) mod project;
 pub(crate) mod schedule;
 pub(crate) mod shrink;
 

@@ -75,7 +75,7 @@ pub struct Output {
     pub hash: u64,
 }
 
-/// The reason for which a command has no result, such as a missing program or a directory that is too large.
+/// The reason for which a command has no result, such as a missing program or directory.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Error(pub(super) String);

@@ -5,7 +5,7 @@
 use std::{
     env, fs,
     io::{self, Write as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use tempfile::NamedTempFile;
@@ -72,26 +72,40 @@ impl CacheEntry {
         file.write_all(content)?;
         file.persist(&self.path)?;
 
-        self.evict()
+        evict(&self.directory, self.kind)
     }
+}
 
-    fn evict(&self) -> io::Result<()> {
-        let mut entries = Vec::new();
-        for path in fs::read_dir(&self.directory)?.flatten().map(|entry| entry.path()) {
-            if path.extension().is_some_and(|extension| extension == self.kind.extension) {
-                let metadata = path.metadata()?;
-                entries.push((metadata.modified()?, metadata.len(), path));
-            }
-        }
-        entries.sort();
+/// Returns the absolute path of a directory in the cache, for files that their user names and writes. Beyond the size of their
+/// kind, it first loses the oldest.
+pub(crate) fn subdirectory(name: &str, kind: EntryKind) -> Option<PathBuf> {
+    let directory = std::path::absolute(directory()?.join(name)).ok()?;
+    fs::create_dir_all(&directory).ok()?;
 
-        let mut total = 0;
-        for (_, length, path) in entries.into_iter().rev() {
-            total += length;
-            if total > self.kind.max_bytes {
-                fs::remove_file(path)?;
-            }
+    // A cache that cannot be written counts as none.
+    NamedTempFile::new_in(&directory).ok()?;
+
+    // Another process may be removing the same files.
+    let _ = evict(&directory, kind);
+    Some(directory)
+}
+
+fn evict(directory: &Path, kind: EntryKind) -> io::Result<()> {
+    let mut entries = Vec::new();
+    for path in fs::read_dir(directory)?.flatten().map(|entry| entry.path()) {
+        if path.extension().is_some_and(|extension| extension == kind.extension) {
+            let metadata = path.metadata()?;
+            entries.push((metadata.modified()?, metadata.len(), path));
         }
-        Ok(())
     }
+    entries.sort();
+
+    let mut total = 0;
+    for (_, length, path) in entries.into_iter().rev() {
+        total += length;
+        if total > kind.max_bytes {
+            fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }

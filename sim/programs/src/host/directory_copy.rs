@@ -29,21 +29,63 @@ pub(crate) struct DirectoryCopy {
     pub(crate) omitted: Vec<String>,
 }
 
-impl DirectoryCopy {
-    /// Reads a directory. The paths of `read_only` are relative to it.
-    pub(crate) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
-        let root = directory.canonicalize().map_err(|error| unreadable(directory, &error))?;
+/// The reason for which a directory has no copy.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CopyError {
+    #[error("{0}")]
+    TooLarge(String),
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+impl From<String> for CopyError {
+    fn from(cause: String) -> Self {
+        Self::Unreadable(cause)
+    }
+}
+
+impl CopyError {
+    pub(crate) fn with_advice(self) -> String {
+        match self {
+            Self::TooLarge(cause) => format!(
+                "{cause}. Start in a smaller directory, or name its large parts with --read-only (`read_only` in Rust, `code` in a role)"
+            ),
+            Self::Unreadable(cause) => cause,
+        }
+    }
+}
+
+/// A directory of the host and its read-only parts, as absolute paths without links.
+pub(crate) struct Source {
+    pub(crate) root: PathBuf,
+    pub(crate) read_only: Vec<PathBuf>,
+}
+
+impl Source {
+    /// The paths of `read_only` are relative to the directory.
+    pub(crate) fn resolve(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
+        let root = canonical(directory)?;
         let resolve = |path: &PathBuf| match root.join(path).canonicalize() {
             Ok(resolved) if resolved.starts_with(&root) && resolved != root => Ok(resolved),
             Ok(_) => Err(format!("{} is not below {}", path.display(), root.display())),
             Err(error) => Err(unreadable(path, &error)),
         };
-        let read_only: Vec<PathBuf> = read_only.iter().map(resolve).collect::<Result<_, _>>()?;
+        let read_only = read_only.iter().map(resolve).collect::<Result<_, _>>()?;
+        Ok(Self { root, read_only })
+    }
+}
 
-        let mut copy = Self { shown: vec![text_of(&root)?], ..Self::default() };
-        let mut pending = children(&root)?;
+impl DirectoryCopy {
+    /// Reads a directory. The paths of `read_only` are relative to it.
+    pub(crate) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
+        Self::of(&Source::resolve(directory, read_only)?).map_err(CopyError::with_advice)
+    }
+
+    pub(crate) fn of(Source { root, read_only }: &Source) -> Result<Self, CopyError> {
+        let mut copy = Self { shown: vec![text_of(root)?], ..Self::default() };
+        let mut pending = children(root)?;
         while let Some(source) = pending.pop() {
-            let path = text_of(source.strip_prefix(&root).expect("it is below the root"))?;
+            let path = text_of(source.strip_prefix(root).expect("it is below the root"))?;
             let unreadable = |error| unreadable(&source, &error);
             let metadata = source.symlink_metadata().map_err(unreadable)?;
 
@@ -53,29 +95,28 @@ impl DirectoryCopy {
                 copy.shown.push(text_of(&source)?);
 
                 Content::Link(text_of(&source)?)
-            } else if source.join(CACHE_TAG).exists() {
-                // A tool must be able to write its hidden cache, such as `.pytest_cache`, and can do without the old one.
+            } else if is_left_out(&source) {
                 continue;
             } else if metadata.is_dir() {
                 pending.extend(children(&source)?);
                 Content::Directory
             } else if metadata.is_file() {
                 copy.bytes += metadata.len();
-                copy.check_size(&root, &path)?;
+                copy.check_size(root, &path)?;
                 copy.tree.store(&fs::read(&source).map_err(unreadable)?)
             } else {
                 copy.omitted.push(path);
                 continue;
             };
 
-            copy.check_size(&root, &path)?;
+            copy.check_size(root, &path)?;
             copy.tree.add(path, mode_of(&metadata), content);
         }
         Ok(copy)
     }
 
     /// Checks that the entry at `path` still fits.
-    fn check_size(&self, root: &Path, path: &str) -> Result<(), String> {
+    fn check_size(&self, root: &Path, path: &str) -> Result<(), CopyError> {
         let limit = if self.tree.len() >= MAX_ENTRIES {
             format!("{MAX_ENTRIES} files and directories")
         } else if self.bytes > MAX_MEBIBYTES << 20 {
@@ -83,11 +124,10 @@ impl DirectoryCopy {
         } else {
             return Ok(());
         };
-        Err(format!(
-            "{} is too large to copy: it exceeds {limit} at {path:?}. Start in a smaller directory, or name its large parts \
-             with --read-only (`read_only` in Rust, `code` in a role)",
+        Err(CopyError::TooLarge(format!(
+            "{} is too large to copy: it exceeds {limit} at {path:?}",
             root.display()
-        ))
+        )))
     }
 }
 
@@ -96,11 +136,25 @@ fn is_read_in_place(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     READ_ONLY_NAMES.contains(&&*name)
         || path.join(ENVIRONMENT_TAG).exists()
-        || (!name.starts_with('.') && path.join(CACHE_TAG).exists())
+        || (!name.starts_with('.') && is_cache(path))
+}
+
+/// Returns whether a path is a hidden cache, such as `.pytest_cache`. Its tool must be able to write it, and can do without the
+/// old one.
+pub(crate) fn is_left_out(path: &Path) -> bool {
+    is_cache(path) && !is_read_in_place(path)
+}
+
+pub(crate) fn is_cache(path: &Path) -> bool {
+    path.join(CACHE_TAG).exists()
+}
+
+pub(crate) fn canonical(path: &Path) -> Result<PathBuf, String> {
+    path.canonicalize().map_err(|error| unreadable(path, &error))
 }
 
 /// Lists a directory, with the first name last.
-fn children(directory: &Path) -> Result<Vec<PathBuf>, String> {
+pub(crate) fn children(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let listed = fs::read_dir(directory)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
@@ -112,7 +166,7 @@ fn unreadable(path: &Path, error: &io::Error) -> String {
     format!("cannot read {}: {error}", path.display())
 }
 
-fn text_of(path: &Path) -> Result<String, String> {
+pub(crate) fn text_of(path: &Path) -> Result<String, String> {
     path.to_str().map(str::to_owned).ok_or_else(|| format!("the path {path:?} is not UTF-8"))
 }
 

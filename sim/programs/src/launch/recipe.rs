@@ -210,7 +210,7 @@ impl Recipe {
 
         let environment =
             environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        Ok(ProcessArguments { words, environment })
+        Ok(ProcessArguments { words, environment, directory: None, original: None })
     }
 
     /// Describes one start of a node.
@@ -227,6 +227,7 @@ impl Recipe {
         Ok(Launch {
             program: program.transpose()?,
             host_paths: self.host_paths(executable),
+            hidden: Vec::new(),
             seed,
             scheduler_seed: seed,
             min_sleep: Duration::ZERO,

@@ -5,11 +5,14 @@ use std::{cell::RefCell, io::Cursor, rc::Rc};
 use nix::errno::Errno;
 
 use super::{
-    abi::OFlag,
+    abi::{Fd, OFlag, PathPtr, UserPtr},
     kernel::{
         file::{device::Device, pipe::Pipe, standard_stream::StandardStream},
+        fs::namespace::Anchor,
+        routines::paths::LastLink,
         state::Kernel,
     },
+    platform::{MappingSource, REAL_DESCRIPTOR},
 };
 use crate::supervision::{Capture, Launch, Mode, ProcessArguments};
 
@@ -33,9 +36,37 @@ pub(crate) fn load_program(kernel: &mut Kernel, program: &ProcessArguments) -> R
         format!("failed to execute {executable}: {}{remedy}", error.desc())
     };
 
+    if let Some(directory) = &program.directory {
+        kernel.threads.process().directory = Anchor::Fixed(directory.clone());
+    }
+
     let arguments = kernel.store_strings(&program.words, &[]).map_err(unrunnable)?;
     let environment = kernel.store_strings(&program.environment, &[]).map_err(unrunnable)?;
-    kernel.execute(executable, arguments, environment).map_err(unrunnable)
+    let loaded = match &program.original {
+        Some(original) => load_original(kernel, executable, original, arguments, environment),
+        None => kernel.execute(executable, arguments, environment),
+    };
+    loaded.map_err(unrunnable)
+}
+
+/// Executes one of the node's own files by loading the host's file that it equals, which saves a copy and its analysis.
+fn load_original(
+    kernel: &mut Kernel,
+    executable: &str,
+    original: &str,
+    arguments: UserPtr<PathPtr>,
+    environment: UserPtr<PathPtr>,
+) -> Result<(), Errno> {
+    let location = kernel.resolve(Fd::WORKING_DIRECTORY, executable, LastLink::Follow)?;
+
+    // The real kernel puts the path on the stack, so it must be the same wherever the original is.
+    let (thread, process) = kernel.threads.thread_and_process();
+    process.memory.open_for_mapping(&mut thread.tracee, &MappingSource::Host(original))?;
+    kernel.execute(&format!("/proc/self/fd/{REAL_DESCRIPTOR}"), arguments, environment)?;
+
+    kernel.threads.process().memory.set_executable(location.absolute());
+    kernel.threads.thread().attributes.name_after(executable);
+    Ok(())
 }
 
 /// Opens the descriptors 0 to 2 of a command that runs beside the node's program.

@@ -45,6 +45,10 @@ pub(crate) struct ProcessArguments {
     pub(crate) words: Vec<String>,
     /// The variables, as `NAME=value`.
     pub(crate) environment: Vec<String>,
+    /// Its working directory, if that is one of the host.
+    pub(crate) directory: Option<String>,
+    /// With this, the first word names one of the node's own files, which is a copy of this ELF file of the host.
+    pub(crate) original: Option<String>,
 }
 
 /// The outputs and the end of a command that runs beside a node's program.
@@ -85,8 +89,10 @@ pub(crate) struct Launch {
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,
-    /// The entries of the host's temporary directories that it may read.
+    /// The paths of the host that it sees even in a temporary directory, and of which it may change a copy.
     pub(crate) host_paths: Vec<String>,
+    /// The paths among those that are missing when it starts.
+    pub(crate) hidden: Vec<String>,
     /// Where it records the files of the host that it reads, if anywhere.
     pub(crate) host_reads: Option<HostReads>,
     pub(crate) lookups: Option<Lookups>,

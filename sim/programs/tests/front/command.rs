@@ -40,6 +40,11 @@ impl Directory {
         Self(tempfile::tempdir().unwrap())
     }
 
+    /// Creates one outside the temporary directories, which a node treats differently, unless the build is in one.
+    pub(crate) fn beside_build() -> Self {
+        Self(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap())
+    }
+
     pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.path().join(name)
     }

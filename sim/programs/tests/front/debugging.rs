@@ -147,7 +147,7 @@ fn trace_equals_that_of_strace() {
         Vec::from_iter(lines.skip(1).map(str::to_owned))
     };
     let theirs = shell(&directory, "strace -qq -a0 ./program");
-    let ours = directory.run("exec --calls -- ./program").exits_with(0).stderr;
+    let ours = directory.run("exec --calls -- env ./program").exits_with(0).stderr;
 
     let path = format!("<{}/file>", harness::guest::ROOT);
     assert_contains(&ours, &[r#"execve("./program", ["./program"], 0x"#]);
@@ -195,7 +195,7 @@ fn core_shows_the_faulting_line() {
     let requests = ["thread apply all bt", "p local", "p $xmm7.v2_int64[0]", address];
 
     // The first is one of the node's files, and the second one of the host's.
-    for program in ["./program", directory.path("program").to_str().unwrap()] {
+    for program in ["env ./program", directory.path("program").to_str().unwrap()] {
         let run = directory.run(&format!("exec --cores cores -- {program}")).exits_with(139);
         let answers = debug(&directory, &run, &requests);
         assert_contains(&answers, &["signal SIGSEGV", "*(int *) target = 1;", " in main ()"]);

@@ -85,7 +85,7 @@ fn relative_script_runs_from_the_copy() {
 }
 
 #[test]
-fn large_directory_is_rejected_unless_it_is_read_in_place() {
+fn large_directory_is_read_in_place() {
     if !can_run(&["sh", "stat"]) {
         return;
     }
@@ -94,7 +94,10 @@ fn large_directory_is_rejected_unless_it_is_read_in_place() {
     File::create(directory.path("target/big")).unwrap().set_len(1 << 30).unwrap();
     directory.write("test", "stat -c %s target/big; echo > target/new; exit 0");
 
-    directory.run("exec -- sh test").assert_error(r#"exceeds 128 MiB at "target/big""#);
+    let in_place = directory.run("exec -- sh test").exits_with(0);
+    assert_eq!(in_place.stdout, "1073741824\n");
+    assert!(in_place.stderr.contains(r#"exceeds 128 MiB at "target/big""#), "{}", in_place.stderr);
+
     let named = directory.run("exec --read-only target -- sh test").exits_with(0);
     assert_eq!(named.stdout, "1073741824\n");
     assert!(!directory.path("target/new").exists());

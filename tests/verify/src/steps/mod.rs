@@ -273,6 +273,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
             .part_of(&["unmodified"]),
         ignored("stacks", "servers", "--include-ignored stacks::").reading(paths(PAGES)),
         ignored("cpython", "programs", "cpython::"),
+        ignored("runners", "programs", "runners::"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),

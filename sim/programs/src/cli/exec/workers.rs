@@ -1,7 +1,6 @@
 //! The threads that run seeds at once. Their events are taken in the order of the seeds, so the output does not depend on their number.
 
 use std::{
-    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -31,31 +30,32 @@ enum Message {
 
 /// Dropping it cancels the runs. It does not wait for them, because one may wait for input.
 pub(super) struct Workers {
-    /// The workers take the seeds in turn.
+    /// The workers take the runs in turn.
     queues: Vec<Receiver<Message>>,
     next: usize,
     is_cancelled: Arc<AtomicBool>,
 }
 
 impl Workers {
+    /// Starts the runs, each of which is a job with a seed.
     pub(super) fn start(
-        job: &Arc<Job>,
-        seeds: RangeInclusive<u64>,
+        runs: impl Iterator<Item = (Arc<Job>, u64)> + Clone + Send + 'static,
         count: usize,
         observation: &Observation,
         input: &RecordedInput,
     ) -> Result<Self, String> {
-        let mut workers =
-            Self { queues: Vec::new(), next: 0, is_cancelled: observation.is_cancelled.clone() };
+        let mut workers = Self { queues: Vec::new(), next: 0, is_cancelled: Arc::default() };
+        let observation =
+            Observation { is_cancelled: workers.is_cancelled.clone(), ..observation.clone() };
+
         for index in 0..count {
             let (sender, receiver) = sync_channel(MAX_MESSAGES);
-            let own_seeds = seeds.clone().skip(index).step_by(count);
-            let job = job.clone();
+            let own_runs = runs.clone().skip(index).step_by(count);
             let observation = observation.clone();
             let input = input.clone();
 
             let work = move || {
-                for seed in own_seeds {
+                for (job, seed) in own_runs {
                     let run = job.run(
                         &Schedule::of_seed(seed),
                         &observation,
@@ -76,13 +76,13 @@ impl Workers {
         Ok(workers)
     }
 
-    /// Passes on the events of the next seed, and returns its run. The inner error is the ending with which the sink has stopped it.
+    /// Passes on the events of the next run, and returns that. The inner error is the ending with which the sink has stopped it.
     pub(super) fn next_run(&mut self, sink: Sink<'_>) -> Result<Result<Run, Ending>, String> {
         let queue = &self.queues[self.next];
         self.next = (self.next + 1) % self.queues.len();
 
         loop {
-            match queue.recv().expect("a worker ends only after a failure or its last seed") {
+            match queue.recv().expect("a worker ends only after a failure or its last run") {
                 Message::End(run) => return (*run).map(Ok),
                 Message::Event(event) => {
                     if let Err(ending) = sink(event) {

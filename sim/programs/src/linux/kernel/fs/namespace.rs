@@ -5,6 +5,7 @@
 //! | `/data` | The node's volume, which faults reach |
 //! | `/tmp`, `/var/tmp`, `/run`, `/dev/shm` | A volume that is empty after each power failure. It lies over the host's entries that the command names |
 //! | `/dev/antithesis`, but for the SDKs' file | On that volume too, if assertions are on |
+//! | A project in which a command runs in place | The host's. The same volume lies over it |
 //! | `/proc`, `/sys`, `/dev`, some files of `/etc` | Made up, and the same on every host |
 //! | All others | The host's, read-only |
 
@@ -186,6 +187,14 @@ impl TemporaryFiles {
         }
     }
 
+    /// Makes a path of the host look as if the program had removed it.
+    fn hide(&mut self, path: &str) {
+        let parent = path.rfind('/').map_or("", |end| &path[1..=end]);
+        if self.volume.install(parent, &[]).is_ok() {
+            self.copied.insert(path.into());
+        }
+    }
+
     fn has_copy_of(&self, path: &str) -> bool {
         let ancestors = path.match_indices('/').map(|(end, _)| &path[..end]);
         ancestors.chain([path]).any(|ancestor| self.copied.contains(ancestor))
@@ -196,15 +205,18 @@ pub(crate) struct Namespace {
     data: Volume,
     temporary: TemporaryFiles,
     host: HostFiles,
-    /// The entries of the host's temporary directories that the program's command names.
+    /// The paths of the host over which the temporary volume lies.
     host_paths: Vec<String>,
     read_only: Vec<String>,
 }
 
 impl Namespace {
-    pub(crate) fn new(data: Volume, temporary: TemporaryFiles, launch: &Launch) -> Self {
+    pub(crate) fn new(data: Volume, mut temporary: TemporaryFiles, launch: &Launch) -> Self {
         if launch.accepts_assertions {
             temporary.install_sdk_directory();
+        }
+        for path in &launch.hidden {
+            temporary.hide(path);
         }
 
         Self {
@@ -240,11 +252,9 @@ impl Namespace {
         self.host_paths.iter().any(|shown| within(path, shown).is_some())
     }
 
-    /// Returns whether a path of the host is in a temporary directory, so that the program may change a copy of it.
+    /// Returns whether a path of the host is one of which the program may change a copy.
     pub(crate) fn is_overlaid(&self, path: &str) -> bool {
-        self.is_shown(path)
-            && is_temporary_path(path)
-            && self.read_only.iter().all(|code| within(path, code).is_none())
+        self.is_shown(path) && self.read_only.iter().all(|code| within(path, code).is_none())
     }
 
     fn temporary_path(&self, path: &str) -> OwnPath {
@@ -265,6 +275,8 @@ impl Namespace {
     pub(crate) fn location_of(&self, path: &str) -> Location {
         if self.is_shown(path) && !self.temporary.has_copy_of(path) {
             Location::Host(path.into())
+        } else if self.is_shown(path) {
+            Location::Own(self.temporary_path(path))
         } else if let Some(rest) = within(path, ROOT) {
             Location::Own(OwnPath {
                 mount: Mount::Data,

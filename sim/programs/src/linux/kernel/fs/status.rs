@@ -90,6 +90,10 @@ impl Status {
         }
     }
 
+    pub(crate) fn owned_by_user(self) -> Self {
+        Self { owner: USER_ID, ..self }
+    }
+
     pub(crate) fn made_up(number: u64, mode: mode_t, length: usize) -> Self {
         Self {
             device: VIRTUAL_DEVICE,

@@ -168,10 +168,12 @@ impl Kernel {
         let path = match location {
             Location::Own(own) => return Status::at(own),
             Location::Host(path) => {
-                return Ok(Status::host(
-                    path,
-                    &self.namespace.host().status(path).map_err(errno_of)?,
-                ));
+                let status =
+                    Status::host(path, &self.namespace.host().status(path).map_err(errno_of)?);
+
+                // Git refuses to read a repository of another user.
+                let is_overlaid = self.namespace.is_overlaid(path);
+                return Ok(if is_overlaid { status.owned_by_user() } else { status });
             }
             Location::System(path) => path,
         };

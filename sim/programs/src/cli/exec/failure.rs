@@ -1,0 +1,137 @@
+//! The report of a search's failure: the stalls that it needs, and the commands that repeat it.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use harness::low_level::text::count;
+
+use super::{
+    input::RecordedInput,
+    printer::{Printer, details, remark},
+    suite::Program,
+};
+use crate::{
+    cli::arguments::Exec,
+    exec::{
+        DEFAULT_SHRINK_TIME, Ending, job::Run, project::SAVE_DIRECTORY, schedule::Schedule,
+        shrink::Shrinker,
+    },
+    text::shell_word,
+};
+
+pub(super) struct Failure<'a> {
+    pub(super) arguments: &'a Exec,
+    pub(super) program: &'a Program,
+    pub(super) run: &'a Run,
+    /// Whether it is of tests that no seed has passed.
+    pub(super) may_always_fail: bool,
+}
+
+impl Failure<'_> {
+    pub(super) fn report(&self, input: &RecordedInput) {
+        let seed = self.run.output.seed;
+        let ending = &self.run.output.ending;
+        let place =
+            self.program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+        remark(&format!("seed {seed} failed{place}: {ending}"));
+
+        // Each run of a command that exceeds a limit takes as long as that allows.
+        let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
+        if !time.is_zero() && !matches!(ending, Ending::Exceeded(_)) {
+            self.shrink(time, input);
+        }
+        if self.may_always_fail {
+            remark(
+                "no seed has passed, so this need not be a race: check that the tests pass without orrery-sim",
+            );
+        }
+
+        let flag = if self.arguments.no_breakpoints { " --no-breakpoints" } else { "" };
+        let command = self.repeating_command(&format!("--seed {seed}{flag}"));
+        remark(&format!("repeat it with: {command}"));
+    }
+
+    fn shrink(&self, time: Duration, input: &RecordedInput) {
+        let mut printer = Printer::new(false, false);
+        let mut progress =
+            |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
+
+        match Shrinker::new(&self.program.job, self.run, time, &|| input.open(), &mut progress)
+            .shrink()
+        {
+            Some(race) => {
+                remark(&race.summary());
+                details(&race.lines);
+                self.save(&race.schedule);
+            }
+            None => remark(
+                "a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints",
+            ),
+        }
+    }
+
+    /// Saves the stalls to which the seed has shrunk, if there are any, and prints the command that runs them.
+    fn save(&self, schedule: &Schedule) {
+        if schedule.stalls().is_empty() {
+            return;
+        }
+
+        let name = format!("seed-{}.toml", self.run.output.seed);
+        let path: PathBuf = [SAVE_DIRECTORY, &name].iter().collect();
+        match create_tagged_directory(SAVE_DIRECTORY.as_ref())
+            .and_then(|()| fs::write(&path, schedule.text()))
+        {
+            Ok(()) => {
+                let command = self.repeating_command(&format!("--stalls {}", path.display()));
+                remark(&format!("run only these with: {command}"));
+            }
+            Err(error) => remark(&format!("cannot save them as {}: {error}", path.display())),
+        }
+    }
+
+    /// Returns the command that runs the same program once. `source` has the flags that choose the run.
+    fn repeating_command(&self, source: &str) -> String {
+        // Every field is named, so that a new flag cannot be dropped.
+        let Exec {
+            seed: _,
+            seeds: _,
+            time: _,
+            jobs: _,
+            shrink_time: _,
+            stalls: _,
+            only: _,
+            no_breakpoints: _,
+            env,
+            read_only,
+            timeout,
+            calls: _,
+            cores: _,
+            verbose: _,
+            command,
+        } = self.arguments;
+
+        let mut words = vec![format!("orrery-sim exec {source}")];
+        words.extend(
+            self.program.name.iter().map(|name| format!("--only {}", shell_word(name.as_ref()))),
+        );
+        words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
+        words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
+        words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
+        words.push("--".into());
+        words.extend(command.iter().map(|word| shell_word(word.as_ref())));
+        words.join(" ")
+    }
+}
+
+/// Creates a directory if it is missing, with the tag that keeps later runs from copying it.
+pub(super) fn create_tagged_directory(directory: &Path) -> io::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+
+    fs::create_dir_all(directory)?;
+    fs::write(directory.join("CACHEDIR.TAG"), "Signature: 8a477f597d28d172789f06886806bc55\n")
+}

@@ -1,0 +1,151 @@
+//! The programs that each seed runs: the command itself, or the test programs that it builds.
+
+use std::{env, path::Path, sync::Arc};
+
+use harness::guest::ROOT;
+use tempfile::TempDir;
+
+use super::{
+    printer::remark,
+    runner::{Build, NO_TEST, Runner, resolve_shim},
+};
+use crate::{
+    cli::arguments::Exec,
+    exec::{Command, Ending, job::Job},
+    launch::target::UNSUPPORTED,
+    text::unknown,
+};
+
+#[derive(Clone)]
+pub(super) struct Program {
+    /// Its name for `--only`, if it is a test program of a build.
+    pub(super) name: Option<String>,
+    pub(super) job: Arc<Job>,
+}
+
+pub(super) struct Suite {
+    pub(super) runner: Option<Runner>,
+    /// There is at least one.
+    pub(super) programs: Vec<Program>,
+    /// It may hold their executables.
+    _scratch: Option<TempDir>,
+}
+
+impl Suite {
+    pub(super) fn prepare(arguments: &Exec) -> Result<Self, String> {
+        if let Some(reason) = UNSUPPORTED {
+            return Err(reason.into());
+        }
+
+        let (program, words) = arguments.command.split_first().expect("the command is required");
+        let runner = Runner::of(program, words);
+        if let Some(runner) = runner
+            && let Some(build) = runner.build(program, words)?
+        {
+            return Self::of_build(arguments, runner, build);
+        }
+        if arguments.only.is_some() {
+            return Err("--only needs the command `cargo test` or `go test`".into());
+        }
+
+        let real = resolve_shim(program)?;
+        let path = real.as_deref().unwrap_or(program.as_ref());
+        let mut command = Command::new(path).args(words).directory(".");
+        if let Some(runner) = runner {
+            // A path such as `.venv/bin/pytest` stands for its environment, which need not be active.
+            let tools = path.parent().and_then(|directory| directory.canonicalize().ok());
+            command = with_runner(command, runner, tools.as_deref());
+
+            // A command that names its files below `/data` needs the copy there.
+            if !words.iter().chain(&arguments.env).any(|word| names_root(word)) {
+                command = command.in_place(".");
+            }
+        }
+
+        let job = prepare(command, arguments)?;
+        Ok(Self { runner, programs: vec![Program { name: None, job }], _scratch: None })
+    }
+
+    fn of_build(arguments: &Exec, runner: Runner, mut build: Build) -> Result<Self, String> {
+        if build.programs.is_empty() {
+            return Err(format!("the build has no test program: {NO_TEST}"));
+        }
+
+        let names = || build.programs.iter().map(|(name, _)| name.as_str());
+        match &arguments.only {
+            Some(only) if names().all(|name| name != only) => {
+                return Err(format!("--only: {}", unknown("test program", only, names())));
+            }
+            Some(only) => build.programs.retain(|(name, _)| name == only),
+            None if arguments.stalls.is_some() && build.programs.len() > 1 => {
+                let names: Vec<_> = names().collect();
+                return Err(format!(
+                    "a file of stalls belongs to one test program, so add --only with one of: {}",
+                    names.join(", ")
+                ));
+            }
+            None => {}
+        }
+
+        let mut programs = Vec::new();
+        for (name, built) in build.programs {
+            let command = Command::new(built.executable).args(built.arguments).directory(".");
+            let mut command = with_runner(command.in_place(built.directory), runner, None);
+            for (variable, value) in built.variables {
+                command = command.env(variable, value);
+            }
+            programs.push(Program { name: Some(name), job: prepare(command, arguments)? });
+        }
+        Ok(Self { runner: Some(runner), programs, _scratch: Some(build.scratch) })
+    }
+
+    /// Returns the cause of an ending that is no verdict on the tests.
+    pub(super) fn obstacle(&self, ending: &Ending) -> Option<&'static str> {
+        self.runner?.obstacle(ending)
+    }
+
+    pub(super) fn exit_code(&self, ending: &Ending) -> u8 {
+        self.runner.map_or(ending.exit_code(), |runner| runner.exit_code(ending))
+    }
+}
+
+/// Returns whether an argument or a variable has a path that begins at the node's own directory.
+fn names_root(word: &str) -> bool {
+    word.split(['=', ':']).any(|part| Path::new(part).starts_with(ROOT))
+}
+
+fn with_runner(mut command: Command, runner: Runner, tools: Option<&Path>) -> Command {
+    for (name, value) in runner.variables(tools) {
+        command = command.env(name, value);
+    }
+    command
+}
+
+/// Applies the flags to a command, and prepares it.
+fn prepare(mut command: Command, arguments: &Exec) -> Result<Arc<Job>, String> {
+    for variable in &arguments.env {
+        command = match variable.split_once('=') {
+            Some((name, value)) => command.env(name, value),
+            None => {
+                let value =
+                    env::var(variable).map_err(|error| format!("--env {variable}: {error}"));
+                command.env(variable, value?)
+            }
+        };
+    }
+    for path in &arguments.read_only {
+        command = command.read_only(path);
+    }
+    if arguments.no_breakpoints {
+        command = command.without_breakpoints();
+    }
+    if let Some(limit) = arguments.timeout {
+        command = command.timeout(limit);
+    }
+
+    let job = command.prepare()?;
+    if let Some(cause) = &job.copy_failure {
+        remark(&format!("{cause}; the command runs in place, and its changes stay in memory"));
+    }
+    Ok(Arc::new(job))
+}

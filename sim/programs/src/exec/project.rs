@@ -1,0 +1,105 @@
+//! A project of the host in which a command runs in place.
+//!
+//! The command sees the project at its real path, so the paths that a build or an installation has recorded stay right, and its
+//! size costs nothing. A file moves to the node's memory when the command first changes it.
+
+use std::{collections::BTreeSet, path::Path};
+
+use harness::guest::ROOT;
+
+use crate::{
+    host::directory_copy::{Source, children, is_cache, is_left_out, text_of},
+    launch::recipe::temporary_entry,
+    supervision::TEMPORARY_DIRECTORIES,
+};
+
+/// The directory of saved stalls. No run sees it, or saving a failure would change the run that is to repeat it.
+pub(crate) const SAVE_DIRECTORY: &str = ".orrery-sim";
+/// The entries that mark the top of a project, or of one of its packages.
+const MARKERS: [&str; 6] =
+    [".git", "Cargo.toml", "go.mod", "go.work", "package.json", "pyproject.toml"];
+/// The directories in which a node has made-up files.
+const SYSTEM_DIRECTORIES: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
+
+/// All its paths are absolute.
+pub(crate) struct Project {
+    pub(super) start: String,
+    /// The directories in which the command may make changes.
+    pub(super) roots: Vec<String>,
+    pub(super) read_only: Vec<String>,
+    pub(super) hidden: Vec<String>,
+}
+
+impl Project {
+    /// Finds the project of a directory. `start` has no links.
+    pub(super) fn around(source: &Source, start: &Path, executable: &Path) -> Result<Self, String> {
+        let mut roots = BTreeSet::from([top_of(&source.root)?, top_of(start)?]);
+
+        // Cargo gives tests a directory among its outputs, which may be outside the project.
+        let outputs = executable.ancestors().find(|directory| is_cache(directory));
+        roots.extend(outputs.and_then(|directory| top_of(directory).ok()));
+
+        let mut hidden = children(&source.root)?;
+        hidden.retain(|path| {
+            is_left_out(path) && !executable.starts_with(path) && !start.starts_with(path)
+        });
+        hidden.push(source.root.join(SAVE_DIRECTORY));
+
+        Ok(Self {
+            start: text_of(start)?,
+            roots: roots.into_iter().collect(),
+            read_only: source
+                .read_only
+                .iter()
+                .map(|path| text_of(path))
+                .collect::<Result<_, _>>()?,
+            hidden: hidden.iter().map(|path| text_of(path)).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+/// Returns the outermost directory of the project that contains a directory.
+fn top_of(directory: &Path) -> Result<String, String> {
+    if !can_be_overlaid(directory) {
+        return Err(format!(
+            "a node has its own files in {}, so no project can be there; move it to a directory of its own",
+            directory.display()
+        ));
+    }
+
+    // A node would lack the directories that lead to a project within one of its own.
+    if directory.starts_with(ROOT) {
+        return Ok(ROOT.into());
+    }
+    if let Some(entry) = temporary_entry(&text_of(directory)?) {
+        return Ok(entry);
+    }
+
+    let is_marked = |path: &&Path| MARKERS.iter().any(|name| path.join(name).exists());
+    let ancestors = directory.ancestors().take_while(|path| can_be_overlaid(path));
+    text_of(ancestors.filter(is_marked).last().unwrap_or(directory))
+}
+
+fn can_be_overlaid(directory: &Path) -> bool {
+    let holds = |path: &&str| Path::new(path).starts_with(directory);
+    let is_within = |path: &&str| directory.starts_with(path);
+
+    if TEMPORARY_DIRECTORIES.iter().any(holds) {
+        return false;
+    }
+    TEMPORARY_DIRECTORIES.iter().any(is_within) || !SYSTEM_DIRECTORIES.iter().any(is_within)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overlay_never_covers_the_files_of_a_node() {
+        for directory in ["/", "/tmp", "/var", "/dev", "/proc/1", "/etc"] {
+            assert!(top_of(directory.as_ref()).is_err(), "{directory}");
+        }
+        assert_eq!(top_of("/data/user/project".as_ref()).unwrap(), "/data");
+        assert!(can_be_overlaid("/dev/shm/project".as_ref()));
+    }
+}
