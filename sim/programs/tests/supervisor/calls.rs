@@ -62,6 +62,22 @@ cases!(
     scheduling,
     process_files,
     shadow_memory,
+    inotify_reports_the_use_of_a_file,
+    inotify_reports_names,
+    inotify_follows_an_open_file,
+    inotify_checks_its_watches,
+    inotify_wakes_its_readers,
+    inotify_merges_and_drops_events,
+    pidfd_follows_a_process,
+    pidfd_checks_its_arguments,
+    clone_returns_a_pidfd,
+    subreaper_adopts_orphans,
+    thread_names,
+    capabilities,
+    deadlock_of_locks_is_an_error,
+    longest_cycle_of_locks_is_found,
+    other_waits_for_locks_are_not_deadlocks,
+    names_are_any_bytes,
 );
 
 #[test]

@@ -5,6 +5,7 @@ mod calls;
 mod coverage;
 mod crashes;
 mod disk;
+mod inotify;
 mod network;
 mod nondeterminism;
 mod probe;

@@ -66,7 +66,7 @@ fn calls_without_their_effect_are_reported() {
     run_isolated("missing_effects", &[]);
     let gaps = Test::of(probe("missing_effects")).repeats().join("\n");
 
-    for expected in ["socket option 18 of level 1", "SO_LINGER", "MSG_OOB", "inotify"] {
+    for expected in ["socket option 18 of level 1", "SO_LINGER", "MSG_OOB"] {
         assert!(gaps.contains(expected), "{gaps}");
     }
 }

@@ -5,6 +5,7 @@ use std::mem::offset_of;
 use super::{
     core_file::{ElfHeader, SegmentHeader},
     file::{Buffer, DirentHeader, EpollEvent, Flock, PollFd, Stat, Statfs},
+    inotify::InotifyHeader,
     ipc::{SegmentStatus, SemaphoreOperation, SemaphoreStatus},
     netlink::{InterfaceList, InterfaceValue, NetlinkAddress, NetlinkHeader},
     process::{Rlimit, Rusage, Sysinfo, Tms, Utsname},
@@ -40,6 +41,7 @@ same_layout!(Statfs, libc::statfs, available_blocks = f_bavail, max_name_bytes =
 same_layout!(Flock, libc::flock, owner = l_pid);
 same_layout!(PollFd, libc::pollfd, returned = revents);
 same_layout!(EpollEvent, libc::epoll_event, data = u64);
+same_layout!(InotifyHeader, libc::inotify_event, cookie = cookie, name_bytes = len);
 prefix_of!(DirentHeader, libc::dirent64, d_name);
 
 same_layout!(Rlimit, libc::rlimit, hard = rlim_max);

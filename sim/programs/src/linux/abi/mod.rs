@@ -9,16 +9,18 @@ mod core_file;
 mod error;
 mod file;
 mod flags;
+mod inotify;
 mod ipc;
 mod layouts;
 mod machine;
 mod netlink;
+mod path;
 mod process;
 mod signal;
 mod socket;
 mod time;
 
 pub(crate) use self::{
-    argument::*, control::*, core_file::*, error::*, file::*, flags::*, ipc::*, machine::*,
-    netlink::*, process::*, signal::*, socket::*, time::*,
+    argument::*, control::*, core_file::*, error::*, file::*, flags::*, inotify::*, ipc::*,
+    machine::*, netlink::*, path::*, process::*, signal::*, socket::*, time::*,
 };

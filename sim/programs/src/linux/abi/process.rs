@@ -60,6 +60,17 @@ pub(crate) struct Utsname {
     pub(crate) domain: [u8; 65],
 }
 
+/// The set of the capabilities that the simulated kernel knows. The last is `CAP_CHECKPOINT_RESTORE`.
+pub(crate) const ALL_CAPABILITIES: u64 = (1 << 41) - 1;
+
+/// The first argument of `capget` and `capset`.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct CapabilityHeader {
+    pub(crate) version: u32,
+    pub(crate) thread: pid_t,
+}
+
 /// 32 of the capabilities of a thread.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]

@@ -10,7 +10,7 @@
 //! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
 //! | `file` | Open files: one trait, and one type for each kind |
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
-//! | `fs`, `channel` | The tree of paths, and locks; the buffers of pipes |
+//! | `fs`, `channel` | The tree of paths, with locks and watches; the buffers of pipes |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
 //! | `sdk_messages` | The messages of Antithesis's SDKs that processes are writing |
 

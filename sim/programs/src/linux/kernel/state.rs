@@ -13,8 +13,10 @@ use super::{
     entropy::Entropy,
     file::{fifo::Fifos, interface::Context},
     fs::{
+        dentries::Dentries,
         locks::Locks,
         namespace::{Namespace, TemporaryFiles},
+        watches::Watches,
     },
     ipc::{IpcTable, Segment, SemaphoreSet},
     memory::page_cache::PageCache,
@@ -71,6 +73,8 @@ pub(crate) struct Kernel {
     /// The least length of a relative sleep, and the tick at which timeouts end, in nanoseconds.
     pub(crate) min_sleep: u64,
     pub(crate) namespace: Namespace,
+    pub(crate) dentries: Dentries,
+    pub(crate) watches: Watches,
     pub(crate) page_cache: PageCache,
     pub(crate) fifos: Fifos,
     pub(crate) machine: MachineState,
@@ -104,11 +108,14 @@ impl Kernel {
 
         let mut threads = Threads::new(launch, first_id);
         let network = NetworkStack::new(launch, network, volume.kernel_memory());
+        let watches = Watches::default();
         Self {
             clock: Clock::new(threads.draw_start_delay(), monotonic + downtime),
             min_sleep: launch.min_sleep.as_nanos() as u64,
             threads,
             namespace: Namespace::new(volume, temporary, launch),
+            dentries: Dentries::new(watches.clone()),
+            watches,
             page_cache: PageCache::new(launch.seed, session.clone()),
             session,
             fifos: Fifos::default(),

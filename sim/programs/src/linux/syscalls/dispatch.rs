@@ -48,6 +48,9 @@ impl Table {
             Some(row) => row.handle(kernel, call.arguments),
             None => kernel.refuse_call(),
         };
+        if kernel.watches.take_new_events() {
+            kernel.threads.notify();
+        }
 
         match outcome.unwrap_or_else(|error| Reply::Value(-(error as i64))) {
             Reply::Value(result) => {

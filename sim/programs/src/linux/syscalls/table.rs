@@ -8,9 +8,9 @@ use syscalls::Sysno;
 
 use super::{
     handlers::{
-        attributes, descriptors, durability, exec, futex, identity, io, ipc, locks, memory,
-        messages, names, open, poll, process, scheduling, signal, socket, splice, status, system,
-        time, timers,
+        attributes, capabilities, descriptors, durability, exec, futex, identity, inotify, io, ipc,
+        locks, memory, messages, names, open, pidfd, poll, process, scheduling, signal, socket,
+        splice, status, system, time, timers,
     },
     row::{Polls, Row, emulated, ignored, partial, passed_through, refused},
 };
@@ -62,7 +62,7 @@ fn descriptor_calls() -> Vec<Row> {
         partial(
             Sysno::ioctl,
             descriptors::ioctl,
-            "Flags, unread bytes and interfaces. No terminals",
+            "Flags, unread bytes and interfaces. The only terminal is the file of assertions",
         )
         .shows(1, &IOCTL_REQUEST),
     ]
@@ -108,11 +108,10 @@ fn event_calls() -> Vec<Row> {
         emulated(Sysno::epoll_create, poll::epoll_create),
         emulated(Sysno::epoll_create1, poll::epoll_create1),
         emulated(Sysno::epoll_ctl, poll::epoll_ctl).shows(1, &[EPOLL_OPERATION]),
-        emulated(Sysno::inotify_init, poll::inotify_init),
-        emulated(Sysno::inotify_init1, poll::inotify_init1),
-        partial(Sysno::inotify_add_watch, poll::inotify_add_watch, "A watch has no events")
-            .shows(2, &[HEX]),
-        ignored(Sysno::inotify_rm_watch, "A watch has no events").shows(0, &[FD, INT]),
+        emulated(Sysno::inotify_init, inotify::inotify_init),
+        emulated(Sysno::inotify_init1, inotify::inotify_init1),
+        emulated(Sysno::inotify_add_watch, inotify::inotify_add_watch),
+        emulated(Sysno::inotify_rm_watch, inotify::inotify_rm_watch),
     ]
 }
 
@@ -289,7 +288,7 @@ fn process_calls() -> Vec<Row> {
     const SEEDED: &str = "It only reads back, because the seed decides the order of threads";
 
     vec![
-        partial(Sysno::clone, process::clone, "No namespaces, and no pidfd"),
+        partial(Sysno::clone, process::clone, "No namespaces"),
         refused(Sysno::clone3, Errno::ENOSYS, OLDER_CALL).shows(0, &[POINTER, SIZE]),
         emulated(Sysno::execve, exec::execve).shows(2, &[POINTER]),
         emulated(Sysno::execveat, exec::execveat).shows(3, &[POINTER]),
@@ -297,11 +296,16 @@ fn process_calls() -> Vec<Row> {
         emulated(Sysno::vfork, process::vfork),
         emulated(Sysno::exit, process::exit),
         emulated(Sysno::exit_group, process::exit_group),
-        emulated(Sysno::waitid, process::waitid).shows(4, &[POINTER]),
+        emulated(Sysno::waitid, process::waitid),
+        emulated(Sysno::pidfd_open, pidfd::pidfd_open),
         emulated(Sysno::set_tid_address, process::set_tid_address),
         emulated(Sysno::wait4, process::wait4).polls(Polls::IfZero).shows(1, &[WAIT_STATUS]),
-        partial(Sysno::prctl, process::prctl, "The thread's name, and the parent's death signal")
-            .shows(0, &PRCTL_OPTION),
+        partial(
+            Sysno::prctl,
+            process::prctl,
+            "The thread's name, the parent's death signal, subreapers and capabilities",
+        )
+        .shows(0, &PRCTL_OPTION),
         partial(Sysno::futex, futex::futex, "No priority inheritance, and no FUTEX_WAKE_OP")
             .shows(1, &FUTEX_OPERATION),
         emulated(Sysno::set_robust_list, futex::set_robust_list),
@@ -330,6 +334,8 @@ fn signal_calls() -> Vec<Row> {
         partial(Sysno::kill, signal::kill, "No signal stops a process").shows(1, &[SIGNAL]),
         partial(Sysno::tkill, signal::tkill, "No signal stops a process").shows(1, &[SIGNAL]),
         partial(Sysno::tgkill, signal::tgkill, "No signal stops a process").shows(2, &[SIGNAL]),
+        partial(Sysno::pidfd_send_signal, signal::pidfd_send_signal, "No signal stops a process")
+            .shows(1, &[SIGNAL]),
         emulated(Sysno::rt_sigqueueinfo, signal::rt_sigqueueinfo).shows(1, &[SIGNAL]),
         emulated(Sysno::rt_tgsigqueueinfo, signal::rt_tgsigqueueinfo).shows(2, &[SIGNAL]),
         emulated(Sysno::rt_sigaction, signal::rt_sigaction).shows(0, &[SIGNAL]).shows(3, &[SIZE]),
@@ -403,7 +409,8 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::setregid, identity::setreuid),
         emulated(Sysno::setresuid, identity::setresuid),
         emulated(Sysno::setresgid, identity::setresuid),
-        emulated(Sysno::capget, identity::capget),
+        emulated(Sysno::capget, capabilities::capget),
+        emulated(Sysno::capset, capabilities::capset),
         ignored(Sysno::getgroups, "The user has no further groups").shows(0, &[INT, POINTER]),
         refused(Sysno::setgroups, Errno::EPERM, "The user is not root").shows(0, &[INT, POINTER]),
         refused(Sysno::sethostname, Errno::EPERM, "The user is not root")

@@ -4,7 +4,8 @@ use libc::{
     AF_INET, AF_INET6, F_GETFD, F_GETFL, F_GETLK, F_GETPIPE_SZ, F_OFD_GETLK, F_OFD_SETLK,
     F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD,
     FUTEX_CMD_MASK, FUTEX_CMP_REQUEUE, FUTEX_REQUEUE, FUTEX_WAIT, FUTEX_WAIT_BITSET, FUTEX_WAKE,
-    MREMAP_FIXED, O_CREAT, O_TMPFILE, PR_SET_NAME, PR_SET_PDEATHSIG, SOL_SOCKET, SOL_TCP, c_int,
+    MREMAP_FIXED, O_CREAT, O_TMPFILE, PR_CAP_AMBIENT, PR_SET_NAME, PR_SET_PDEATHSIG, SOL_SOCKET,
+    SOL_TCP, c_int,
 };
 
 use super::{structures, symbols, text, transfers::Transfers};
@@ -120,14 +121,21 @@ pub(crate) const CLOCK: Format = Format::Int(symbols::clock);
 pub(crate) const TIMER_FLAGS: Format = Format::Int(symbols::timer_flags);
 pub(crate) const RANDOM_FLAGS: Format = Format::Int(symbols::random_flags);
 
-pub(crate) const PRCTL_OPTION: [Format; 2] = [
+pub(crate) const PRCTL_OPTION: [Format; 5] = [
     Format::Int(symbols::prctl_option),
     Format::Dependent(|[option, ..]| match option {
         PR_SET_NAME => PATH,
         PR_SET_PDEATHSIG => SIGNAL,
         _ => HEX,
     }),
+    AMBIENT_ARGUMENT,
+    AMBIENT_ARGUMENT,
+    AMBIENT_ARGUMENT,
 ];
+
+/// No other option that is emulated reads more than one argument.
+const AMBIENT_ARGUMENT: Format =
+    Format::Dependent(|[option, ..]| if option == PR_CAP_AMBIENT { LONG } else { Format::Omitted });
 
 pub(crate) const FUTEX_OPERATION: [Format; 5] = [
     Format::Int(symbols::futex_operation),

@@ -5,12 +5,12 @@ use super::{
     structures, symbols,
 };
 use crate::linux::abi::{
-    AccessFlags, Address, Argument, AtFlags, Buffer, Capabilities, CloneFlags, EfdFlags,
-    EpollEvent, FallocateFlags, Fd, Itimerspec, Itimerval, MFdFlags, MapFlags, MessageHeader,
-    MsFlags, MsgFlags, OFlag, PathPtr, PollFd, PollTimeout, ProtFlags, RenameFlags, Rlimit,
-    RobustList, Rusage, SegmentStatus, Selection, SemaphoreOperation, SignalAction, SignalEvent,
-    SignalInfo, SignalSet, SocketType, Stat, Statfs, Sysinfo, Timespec, Timeval, Timezone, Tms,
-    UserPtr, Utsname, Variadic, WaitPidFlag,
+    AccessFlags, Address, Argument, AtFlags, Buffer, Capabilities, CapabilityHeader, CloneFlags,
+    EfdFlags, EpollEvent, FallocateFlags, Fd, InotifyMask, Itimerspec, Itimerval, MFdFlags,
+    MapFlags, MessageHeader, MsFlags, MsgFlags, OFlag, PathPtr, PollFd, PollTimeout, ProtFlags,
+    RenameFlags, Rlimit, RobustList, Rusage, SegmentStatus, Selection, SemaphoreOperation,
+    SignalAction, SignalEvent, SignalInfo, SignalSet, SocketType, Stat, Statfs, Sysinfo, Timespec,
+    Timeval, Timezone, Tms, UserPtr, Utsname, Variadic, WaitPidFlag,
 };
 
 pub(crate) trait Parameter: Argument {
@@ -38,6 +38,7 @@ formats! {
     CloneFlags => Format::Int(symbols::clone_flags);
     EfdFlags => Format::Int(symbols::eventfd_flags);
     FallocateFlags => Format::Int(symbols::fallocate_flags);
+    InotifyMask => Format::Int(symbols::inotify_mask);
     MFdFlags => Format::Int(symbols::memfd_flags);
     MapFlags => Format::Int(symbols::map_flags);
     MsFlags => Format::Int(symbols::msync_flags);
@@ -67,7 +68,8 @@ formats! {
     UserPtr<Timeval> => Format::Structure(structures::time::<1_000>);
 
     UserPtr<u32>, UserPtr<u64>, UserPtr<[i64; 2]>, UserPtr<[Timespec; 2]>, UserPtr<[Timeval; 2]>,
-    UserPtr<[Capabilities; 2]>, UserPtr<RobustList>, UserPtr<Rusage>, UserPtr<SegmentStatus>,
+    UserPtr<Capabilities>, UserPtr<CapabilityHeader>,
+    UserPtr<RobustList>, UserPtr<Rusage>, UserPtr<SegmentStatus>,
     UserPtr<SemaphoreOperation>, UserPtr<SignalEvent>, UserPtr<SignalInfo>, UserPtr<Statfs>,
     UserPtr<Sysinfo>, UserPtr<Timezone>, UserPtr<Tms>, UserPtr<Utsname> => POINTER;
 }

@@ -91,6 +91,11 @@ static int events_of(int fd, short events, int timeout) {
 #include "tasks.c"
 #include "restarts.c"
 #include "file_sequences.c"
+#include "inotify.c"
+#include "pidfds.c"
+#include "thread_attributes.c"
+#include "deadlocks.c"
+#include "raw_names.c"
 
 int main(int count, char **arguments) {
     setvbuf(stdout, NULL, _IOLBF, 0);

@@ -1,6 +1,5 @@
 // The calls that wait for events.
 
-#include <sys/inotify.h>
 
 static int watch_events(int set, int operation, int fd, unsigned events) {
     struct epoll_event event = {events, {.fd = fd}};
@@ -60,7 +59,4 @@ CASE(missing_effects) {
     struct linger linger = {1, 5};
     CHECK(setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof linger) == 0);
     CHECK(send(fd, "!", 1, MSG_OOB | MSG_NOSIGNAL) == -1);
-
-    FAILS(inotify_init1(O_APPEND), EINVAL);
-    CHECK(inotify_add_watch(syscall(SYS_inotify_init), ".", IN_CREATE) == 1);
 }

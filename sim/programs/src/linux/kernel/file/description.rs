@@ -10,9 +10,9 @@ use nix::errno::Errno;
 
 use super::interface::{Context, File};
 use crate::linux::{
-    abi::{EpollFlags, OFlag, SignalSet, allows_writes, errno_of},
+    abi::{EpollFlags, InotifyMask, OFlag, SignalSet, allows_writes, errno_of},
     kernel::{
-        fs::{namespace::OwnFile, status::Status},
+        fs::{dentries::Dentry, namespace::OwnFile, status::Status},
         readiness::Readiness,
     },
 };
@@ -31,6 +31,8 @@ pub(crate) fn check_offset(offset: u64) -> Result<u64, Errno> {
 pub(crate) struct Description {
     number: u64,
     file: RefCell<Box<dyn File>>,
+    /// The name by which it was opened, if it is one of the node's own files.
+    dentry: Option<Rc<Dentry>>,
     /// The access mode and the status flags.
     flags: Cell<OFlag>,
     offset: Cell<u64>,
@@ -39,14 +41,22 @@ pub(crate) struct Description {
 }
 
 impl Description {
-    pub(crate) fn new(number: u64, file: Box<dyn File>, flags: OFlag) -> Rc<Self> {
-        Rc::new(Self {
+    pub(crate) fn new(
+        number: u64,
+        file: Box<dyn File>,
+        dentry: Option<Rc<Dentry>>,
+        flags: OFlag,
+    ) -> Rc<Self> {
+        let description = Rc::new(Self {
             number,
             file: RefCell::new(file),
+            dentry,
             flags: Cell::new(flags & KEPT_FLAGS),
             offset: Cell::new(0),
             short_writes: Cell::new(0),
-        })
+        });
+        description.report(InotifyMask::OPEN);
+        description
     }
 
     /// Returns a number that no other description of the node has.
@@ -66,6 +76,19 @@ impl Description {
 
     pub(crate) fn own_file(&self) -> Option<OwnFile> {
         self.file().own_file().cloned()
+    }
+
+    pub(crate) fn dentry(&self) -> Option<Rc<Dentry>> {
+        self.dentry.clone()
+    }
+
+    /// Reports a use of it to the watches on its file, and on the directory of that.
+    pub(crate) fn report(&self, event: InotifyMask) {
+        if let Some(dentry) = &self.dentry
+            && !self.flags().contains(OFlag::O_PATH)
+        {
+            dentry.report_use(event);
+        }
     }
 
     pub(crate) fn path(&self) -> Result<Option<String>, Errno> {
@@ -133,11 +156,27 @@ impl Description {
         if offset.is_none() && is_seekable {
             self.set_offset(at + bytes.len() as u64);
         }
+        if !bytes.is_empty() {
+            self.report(InotifyMask::ACCESS);
+        }
         Ok(bytes)
     }
 
     /// Writes the bytes that fit, and returns their number. Without an `offset` its own applies, and moves.
     pub(crate) fn write(
+        &self,
+        context: &mut Context<'_>,
+        offset: Option<u64>,
+        bytes: Vec<u8>,
+    ) -> Result<usize, Errno> {
+        let count = self.write_to_file(context, offset, bytes)?;
+        if count > 0 {
+            self.report(InotifyMask::MODIFY);
+        }
+        Ok(count)
+    }
+
+    fn write_to_file(
         &self,
         context: &mut Context<'_>,
         offset: Option<u64>,
@@ -173,5 +212,15 @@ impl Description {
         Readiness { events, edges: edges + self.short_writes.get() }
             .with(EpollFlags::EPOLLRDNORM, events.contains(EpollFlags::EPOLLIN))
             .with(EpollFlags::EPOLLWRNORM, events.contains(EpollFlags::EPOLLOUT))
+    }
+}
+
+impl Drop for Description {
+    fn drop(&mut self) {
+        self.report(if self.is_writable() {
+            InotifyMask::CLOSE_WRITE
+        } else {
+            InotifyMask::CLOSE_NOWRITE
+        });
     }
 }

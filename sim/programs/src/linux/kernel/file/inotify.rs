@@ -1,28 +1,17 @@
-//! An inotify instance. It accepts watches, and has no events.
+//! An inotify instance, from which a thread reads the events of its watches.
 
-use libc::c_int;
 use nix::errno::Errno;
 
 use super::interface::{Context, File};
 use crate::linux::{
     abi::SignalSet,
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{
+        fs::{status::Status, watches::Instance},
+        readiness::Readiness,
+    },
 };
 
-#[derive(Default)]
-pub(crate) struct Inotify {
-    watches: c_int,
-}
-
-impl Inotify {
-    /// Returns the number of a new watch.
-    pub(crate) fn add_watch(&mut self) -> c_int {
-        self.watches += 1;
-        self.watches
-    }
-}
-
-impl File for Inotify {
+impl File for Instance {
     fn is_seekable(&self) -> bool {
         false
     }
@@ -32,10 +21,14 @@ impl File for Inotify {
     }
 
     fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::NONE
+        self.queue().readiness()
     }
 
     fn read(&mut self, _: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
-        Err(if limit < size_of::<u64>() { Errno::EINVAL } else { Errno::EAGAIN })
+        self.queue().take(limit)
+    }
+
+    fn unread(&self) -> usize {
+        self.queue().unread()
     }
 }

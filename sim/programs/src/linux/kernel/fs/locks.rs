@@ -5,6 +5,9 @@ use std::{any::Any, ops::Range, rc::Weak};
 use super::status::InodeId;
 use crate::linux::abi::Id;
 
+/// The length of the longest cycle of waiting processes that Linux finds. Those in a longer one wait forever.
+const MAX_CYCLE: usize = 12;
+
 #[derive(Clone)]
 pub(crate) struct Lock {
     pub(crate) file: InodeId,
@@ -19,6 +22,24 @@ pub(crate) enum LockOwner {
     Process(Id),
     /// An open file description. Only its identity and its lifetime matter here.
     Description(Weak<dyn Any>),
+}
+
+/// The lock for which a process waits in `F_SETLKW`.
+#[derive(Clone, Copy)]
+pub(crate) struct AwaitedRange {
+    file: InodeId,
+    start: u64,
+    end: u64,
+    is_exclusive: bool,
+}
+
+impl AwaitedRange {
+    /// Returns `None` for the lock of a description. Any thread may release that, so no wait for it is a deadlock.
+    pub(crate) fn of(wanted: &Lock) -> Option<Self> {
+        let LockOwner::Process(_) = wanted.owner else { return None };
+        let Range { start, end } = wanted.range.clone()?;
+        Some(Self { file: wanted.file, start, end, is_exclusive: wanted.is_exclusive })
+    }
 }
 
 impl Lock {
@@ -58,6 +79,38 @@ impl Locks {
 
         let mut others = self.0.iter().filter(|lock| !lock.has_owner_of(wanted));
         others.find(|lock| lock.overlaps(wanted) && (lock.is_exclusive || wanted.is_exclusive))
+    }
+
+    /// Returns whether the wait of a process for a range would close a cycle. `awaited_by` returns the range for which
+    /// another process waits.
+    ///
+    /// As on Linux, a process counts as waiting if any of its threads is, and waits only for the first lock in its way.
+    pub(crate) fn would_deadlock(
+        &mut self,
+        process: Id,
+        range: AwaitedRange,
+        awaited_by: impl Fn(Id) -> Option<AwaitedRange>,
+    ) -> bool {
+        let mut holder = self.holder_of(range, process);
+        for _ in 1..MAX_CYCLE {
+            holder = holder.and_then(|waiter| self.holder_of(awaited_by(waiter)?, waiter));
+            if holder == Some(process) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the process whose lock keeps a waiter from a range.
+    fn holder_of(&mut self, range: AwaitedRange, waiter: Id) -> Option<Id> {
+        let AwaitedRange { file, start, end, is_exclusive } = range;
+        let owner = LockOwner::Process(waiter);
+        let wanted = Lock { file, owner, range: Some(start..end), is_exclusive };
+
+        match self.conflict_with(&wanted)?.owner {
+            LockOwner::Process(holder) => Some(holder),
+            LockOwner::Description(_) => None,
+        }
     }
 
     /// Takes a lock, unless it conflicts with another. Returns whether it did.

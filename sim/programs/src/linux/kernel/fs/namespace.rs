@@ -78,22 +78,6 @@ impl OwnFile {
     }
 }
 
-/// A working directory. One of the node's own follows a rename.
-#[derive(Clone)]
-pub(crate) enum Anchor {
-    Own(OwnFile),
-    Fixed(String),
-}
-
-impl Anchor {
-    pub(crate) fn absolute(&self) -> Result<String, Errno> {
-        match self {
-            Self::Own(directory) => directory.absolute(),
-            Self::Fixed(path) => Ok(path.clone()),
-        }
-    }
-}
-
 /// A path within one of the node's volumes.
 #[derive(Clone)]
 pub(crate) struct OwnPath {
@@ -106,6 +90,11 @@ impl OwnPath {
     pub(crate) fn parent(&self) -> Self {
         let path = self.path.rsplit_once('/').map_or("", |(parent, _)| parent).into();
         Self { mount: self.mount, volume: self.volume.clone(), path }
+    }
+
+    /// Returns its last component.
+    pub(crate) fn name(&self) -> &str {
+        self.path.rsplit_once('/').map_or(&self.path, |(_, name)| name)
     }
 
     pub(crate) fn open(&self) -> Result<OwnFile, Errno> {
@@ -303,6 +292,15 @@ impl Namespace {
             names.extend(own.into_iter().map(|(name, _)| name));
         }
         Ok(names)
+    }
+
+    /// Returns what stands for a path of the host in the temporary volume: its copy, or the directory that holds the
+    /// copies of its entries.
+    pub(crate) fn copy_of(&self, path: &str) -> Option<FileKey> {
+        if !self.is_overlaid(path) {
+            return None;
+        }
+        self.temporary_path(path).open().ok().map(|copy| copy.key)
     }
 
     /// Moves an overlaid path, which need not exist, to the temporary volume.

@@ -8,7 +8,7 @@ use zerocopy::{FromZeros as _, IntoBytes as _};
 
 use super::namespace::{Mount, OwnFile, OwnPath};
 use crate::linux::{
-    abi::{AccessFlags, DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of},
+    abi::{AccessFlags, DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of, path_bytes},
     platform::HostStatus,
 };
 
@@ -57,7 +57,11 @@ impl Status {
             links: status.links,
             mode: kind | status.mode,
             owner: USER_ID,
-            length: if kind == S_IFDIR { BLOCK_BYTES } else { status.length },
+            length: match &status.kind {
+                InodeKind::Directory => BLOCK_BYTES,
+                InodeKind::Symlink(target) => path_bytes(target).len() as u64,
+                InodeKind::File | InodeKind::Socket => status.length,
+            },
             times: volume.times(status),
         }
     }
@@ -172,7 +176,8 @@ pub(crate) struct Entry {
 impl Entry {
     /// Formats it as a `dirent64`: a header, the name with a zero byte, and padding.
     pub(crate) fn record(&self, next_offset: u64) -> Vec<u8> {
-        let length = (size_of::<DirentHeader>() + self.name.len() + 1).next_multiple_of(8);
+        let name = path_bytes(&self.name);
+        let length = (size_of::<DirentHeader>() + name.len() + 1).next_multiple_of(8);
         let header = DirentHeader {
             inode: self.number,
             next_offset,
@@ -180,7 +185,7 @@ impl Entry {
             kind: self.kind,
         };
 
-        let mut record = [header.as_bytes(), self.name.as_bytes()].concat();
+        let mut record = [header.as_bytes(), &name].concat();
         record.resize(length, 0);
         record
     }

@@ -9,6 +9,7 @@ use crate::linux::{
     kernel::{
         descriptors::Descriptor,
         file::{description::Description, interface::File},
+        fs::dentries::Dentry,
         state::Kernel,
     },
 };
@@ -24,7 +25,17 @@ impl Kernel {
 
     /// Opens a file with the flags of `open`.
     pub(crate) fn install(&mut self, file: impl File, flags: OFlag) -> Result<Fd, Errno> {
-        let description = Description::new(self.next_number(), Box::new(file), flags);
+        self.install_named(file, None, flags)
+    }
+
+    /// Like [`install`](Self::install), for a file that may have a name on one of the node's volumes.
+    pub(crate) fn install_named(
+        &mut self,
+        file: impl File,
+        dentry: Option<Rc<Dentry>>,
+        flags: OFlag,
+    ) -> Result<Fd, Errno> {
+        let description = Description::new(self.next_number(), Box::new(file), dentry, flags);
         self.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))
     }
 

@@ -1,5 +1,7 @@
 //! The files that a program may change, and their creation.
 
+use std::rc::Rc;
+
 use harness::guest::{InodeKind, ROOT};
 use libc::mode_t;
 use nix::errno::Errno;
@@ -9,6 +11,7 @@ use crate::linux::{
     abi::{AccessFlags, errno_of},
     kernel::{
         fs::{
+            dentries::Dentry,
             namespace::{Location, OwnFile, OwnPath},
             status::Status,
         },
@@ -27,7 +30,9 @@ impl Kernel {
         match location {
             Location::Own(own) => Ok(own),
             Location::Host(path) if self.namespace.is_overlaid(&path) => {
-                self.recorder.check_change(self.namespace.copy_up(&path))
+                let copy = self.recorder.check_change(self.namespace.copy_up(&path));
+                self.watches.follow_copies(|original| self.namespace.copy_of(original));
+                copy
             }
             Location::Host(path) => self.refuse_change(&path),
             Location::System(path) => self.refuse_change(&without_numbers(&path)),
@@ -60,13 +65,14 @@ impl Kernel {
         Ok(own)
     }
 
-    /// Opens a file that exists, and that the program may change.
-    pub(crate) fn open_own(&mut self, location: Location) -> Result<OwnFile, Errno> {
+    /// Finds a file that exists, and that the program may change.
+    pub(crate) fn find_own(&mut self, location: Location) -> Result<Rc<Dentry>, Errno> {
         self.status_at(&location)?;
-        match self.namespace.stand_in_of(&location) {
-            Some(stand_in) => stand_in.open(),
-            None => self.require_own(location)?.open(),
-        }
+        let own = match self.namespace.stand_in_of(&location) {
+            Some(stand_in) => stand_in,
+            None => self.require_own(location)?,
+        };
+        self.dentries.find(&own)
     }
 
     pub(crate) fn create_inode(
@@ -76,6 +82,18 @@ impl Kernel {
         mode: mode_t,
     ) -> Result<OwnFile, Errno> {
         let own = self.require_free(location)?;
+        let file = self.create_unwatched(&own, kind, mode)?;
+        self.dentries.find(&own)?.report_creation();
+        Ok(file)
+    }
+
+    /// Creates a file under a free name, without an event for the watches on its directory.
+    pub(crate) fn create_unwatched(
+        &mut self,
+        own: &OwnPath,
+        kind: InodeKind,
+        mode: mode_t,
+    ) -> Result<OwnFile, Errno> {
         let umask =
             if matches!(kind, InodeKind::Symlink(_)) { 0 } else { self.threads.process().umask };
 

@@ -24,6 +24,7 @@ impl Kernel {
         thread.exit_futex = UserPtr::NULL;
         thread.robust_list = UserPtr::NULL;
         thread.attributes.name_after(path);
+        thread.attributes.keeps_capabilities = false;
         if process.memory.has_shadow_memory() {
             thread.tracee.limit_data(MAX_DATA_BYTES)?;
         }

@@ -6,7 +6,7 @@ use nix::errno::Errno;
 
 use super::system_files::SystemFile;
 use crate::linux::{
-    abi::{AtFlags, Fd, PathPtr, errno_of},
+    abi::{AtFlags, Fd, PathPtr, errno_of, is_utf8_path},
     kernel::{
         file::directory::Directory,
         fs::{
@@ -139,6 +139,13 @@ impl Kernel {
             remaining.extend(components(&target));
         }
 
+        if let Location::Host(path) = &location
+            && !is_utf8_path(path)
+            && !self.namespace.is_overlaid(path)
+        {
+            return self.recorder.refuse("a path of the host that is not UTF-8", Errno::EILSEQ);
+        }
+
         // A trailing slash also demands a directory.
         if path.ends_with('/')
             && self.status_at(&location).is_ok_and(|status| status.kind() != S_IFDIR)
@@ -181,6 +188,7 @@ impl Kernel {
         let made_up = |mode, length| Ok(Status::made_up(inode_number_of(path), mode, length));
         match self.system_file(path).ok_or(Errno::ENOENT)? {
             SystemFile::Text(text) => made_up(S_IFREG | 0o444, text.len()),
+            SystemFile::ThreadName(_, text) => made_up(S_IFREG | 0o644, text.len()),
             SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
             SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
             SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),

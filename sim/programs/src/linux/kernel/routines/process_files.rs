@@ -5,11 +5,16 @@ use libc::{RLIMIT_NOFILE, RLIMIT_STACK, SIG_IGN};
 
 use super::system_files::{SystemFile, directory};
 use crate::linux::{
-    abi::{CLOCK_TICK_NS, Fd, Id, PAGE_BYTES, Rlimit, SignalAction, SignalSet, USER_ID},
+    abi::{
+        ALL_CAPABILITIES, CLOCK_TICK_NS, Fd, Id, OFlag, PAGE_BYTES, Rlimit, SignalAction,
+        SignalSet, USER_ID,
+    },
     kernel::{
+        descriptors::Descriptor,
+        file::pidfd::PidFd,
         state::Kernel,
         threads::{
-            process::Process,
+            process::{INIT_ID, Process},
             thread::{Thread, ThreadAttributes},
         },
     },
@@ -17,13 +22,14 @@ use crate::linux::{
 
 /// The resident memory that each process claims to have, in pages.
 const RESIDENT_PAGES: u64 = 4_096;
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "cmdline",
     "comm",
     "cwd",
     "environ",
     "exe",
     "fd",
+    "fdinfo",
     "limits",
     "maps",
     "mountinfo",
@@ -72,6 +78,7 @@ impl ThreadEntry<'_> {
         let users = format!("{USER_ID}\t{USER_ID}\t{USER_ID}\t{USER_ID}");
         let memory = format!("{} kB", RESIDENT_PAGES * PAGE_BYTES / 1_024);
         let signals = |set: SignalSet| format!("{:016x}", set.0);
+        let capabilities = |set: u64| format!("{set:016x}");
 
         let fields = [
             ("Name", thread.attributes.name.clone()),
@@ -90,6 +97,12 @@ impl ThreadEntry<'_> {
             ("SigBlk", signals(thread.attributes.blocked)),
             ("SigIgn", signals(process.signals_where(|action| action.handler == SIG_IGN))),
             ("SigCgt", signals(process.signals_where(SignalAction::has_handler))),
+            ("CapInh", capabilities(0)),
+            ("CapPrm", capabilities(0)),
+            ("CapEff", capabilities(0)),
+            ("CapBnd", capabilities(ALL_CAPABILITIES)),
+            ("CapAmb", capabilities(0)),
+            ("NoNewPrivs", u8::from(thread.attributes.has_no_new_privileges).to_string()),
             ("voluntary_ctxt_switches", "0".into()),
             ("nonvoluntary_ctxt_switches", "0".into()),
         ];
@@ -125,6 +138,21 @@ fn zombie_file(id: Id, process: &Process, name: &str) -> Option<SystemFile> {
 }
 
 impl Kernel {
+    /// Formats a file of `fdinfo`. Libraries find the process of a pidfd there.
+    fn describe_descriptor(&self, descriptor: &Descriptor) -> String {
+        let Descriptor { description, closes_on_exec } = descriptor;
+        let mut flags = description.flags();
+        flags.set(OFlag::O_CLOEXEC, *closes_on_exec);
+        let mut text = format!("pos:\t{}\nflags:\t0{:o}\n", description.offset(), flags.bits());
+
+        if let Some(id) = description.downcast::<PidFd>().map(|pidfd| pidfd.process()) {
+            let exists = id == INIT_ID || self.threads.find_process(id).is_some();
+            let shown = if exists { i64::from(id) } else { -1 };
+            text += &format!("Pid:\t{shown}\nNSpid:\t{shown}\n");
+        }
+        text
+    }
+
     /// Returns a file of the directory of a process or a thread.
     pub(super) fn process_file(&self, id: Id, name: &str) -> Option<SystemFile> {
         if let Some(zombie) = self.threads.find_process(id).filter(|process| !process.is_running())
@@ -157,9 +185,14 @@ impl Kernel {
             };
         }
 
+        if let Some(fd) = name.strip_prefix("fdinfo/") {
+            let descriptor = process.descriptors.get(Fd(fd.parse().ok()?)).ok()?;
+            return Some(SystemFile::Text(self.describe_descriptor(descriptor)));
+        }
+
         Some(match name {
             "" => directory(NAMES),
-            "fd" => directory(process.descriptors.iter().map(|(fd, _)| fd.0)),
+            "fd" | "fdinfo" => directory(process.descriptors.iter().map(|(fd, _)| fd.0)),
             "task" => directory(entry.siblings),
             "exe" => SystemFile::Link(process.memory.program().executable.clone()),
             "cwd" => SystemFile::Link(process.directory.absolute().ok()?),
@@ -168,7 +201,7 @@ impl Kernel {
             "cmdline" => SystemFile::Text(thread.tracee.command_line()?),
             "environ" => SystemFile::Text(thread.tracee.environment()?),
             "maps" => SystemFile::Text(thread.tracee.mappings()?),
-            "comm" => SystemFile::Text(format!("{}\n", thread.attributes.name)),
+            "comm" => SystemFile::ThreadName(id, format!("{}\n", thread.attributes.name)),
             "limits" => SystemFile::Text(entry.limits()?),
             "mountinfo" => SystemFile::Text(format!(
                 "1 1 0:3 / / ro - ext4 /dev/sda ro\n2 1 0:1 / {ROOT} rw - ext4 /dev/sdb rw\n"

@@ -6,7 +6,10 @@ use zerocopy::IntoBytes as _;
 
 use crate::{
     linux::{
-        abi::{Fd, Id, MAX_DESCRIPTORS, MEMORY_BYTES, SECOND_NS, USER_ID},
+        abi::{
+            Fd, Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES,
+            MAX_INOTIFY_WATCHES, MEMORY_BYTES, SECOND_NS, USER_ID,
+        },
         kernel::{
             file::device::Device,
             fs::namespace::{SDK_LIBRARY, within},
@@ -41,6 +44,8 @@ pub(crate) enum SystemFile {
     Link(String),
     Device(Device),
     SdkOutput,
+    /// The `comm` of a thread, with its present contents.
+    ThreadName(Id, String),
     /// A descriptor of the process that has no path.
     Descriptor(Fd),
 }
@@ -115,6 +120,9 @@ fn fixed_file(path: &str, cores: u64) -> Option<SystemFile> {
         "/proc/sys/fs/pipe-max-size" => "1048576\n".into(),
         "/proc/sys/net/ipv4/ip_local_port_range" => "32768\t60999\n".into(),
         "/proc/sys/fs/file-max" => format!("{MAX_DESCRIPTORS}\n"),
+        "/proc/sys/fs/inotify/max_queued_events" => format!("{MAX_INOTIFY_EVENTS}\n"),
+        "/proc/sys/fs/inotify/max_user_instances" => format!("{MAX_INOTIFY_INSTANCES}\n"),
+        "/proc/sys/fs/inotify/max_user_watches" => format!("{MAX_INOTIFY_WATCHES}\n"),
         "/proc/sys/net/core/somaxconn" => "4096\n".into(),
         "/proc/sys/vm/overcommit_memory" => "1\n".into(),
         "/proc/sys/vm/max_map_count" => "262144\n".into(),

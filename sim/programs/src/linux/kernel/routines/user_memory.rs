@@ -7,7 +7,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 use super::call::{OK, Outcome};
 use crate::linux::{
-    abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr, c_string},
+    abi::{Address, Buffer, PAGE_BYTES, PathPtr, Time, UserPtr, c_string, path_text},
     kernel::state::Kernel,
     platform::Tracee,
 };
@@ -104,9 +104,7 @@ impl Kernel {
     }
 
     pub(crate) fn load_path(&mut self, from: PathPtr) -> Result<String, Errno> {
-        let bytes = self.load_c_string(from)?;
-        String::from_utf8(bytes)
-            .or_else(|_| self.recorder.refuse("a path that is not UTF-8", Errno::EILSEQ))
+        Ok(path_text(&self.load_c_string(from)?))
     }
 
     pub(crate) fn load_c_string(&mut self, from: PathPtr) -> Result<Vec<u8>, Errno> {

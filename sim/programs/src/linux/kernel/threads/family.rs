@@ -1,20 +1,28 @@
 //! The starts and the ends of threads and processes, and the relation of parent and child.
 
-use libc::{SI_USER, c_int};
+use libc::{SI_USER, SIGCHLD, c_int};
 use nix::errno::Errno;
 
 use super::{
-    process::{INIT_ID, Process},
+    process::Process,
     table::Threads,
     thread::{State, Thread, ThreadAttributes, Wait},
 };
 use crate::linux::{
-    abi::{CloneFlags, Id, MAX_PROCESSES, MAX_THREADS, Selection, SignalInfo},
+    abi::{CloneFlags, Id, MAX_PROCESSES, MAX_THREADS, Selection, SignalInfo, WaitPidFlag},
     platform::Tracee,
 };
 
 /// The number of calls as which a new process counts towards the limit on a program that never waits.
 const CALLS_PER_PROCESS: u64 = 500;
+
+/// A zombie, as a wait describes it.
+pub(crate) struct EndedChild {
+    pub(crate) id: Id,
+    pub(crate) status: c_int,
+    /// Its CPU time with that of the children for which it has waited, in nanoseconds.
+    pub(crate) cpu_time: u64,
+}
 
 impl Threads {
     pub(crate) fn add_first_process(&mut self, tracee: Tracee) {
@@ -35,7 +43,9 @@ impl Threads {
         let id = self.last_id;
         let choices = self.choices.of_thread(id - self.first_id);
 
-        self.processes.insert(id, Process { command: Some(id), ..Process::first(id - 1) });
+        let mut process = Process::first(id - 1);
+        process.command = Some(id);
+        self.processes.insert(id, process);
         let attributes = ThreadAttributes::new(self.all_cores());
         self.threads.insert(id, Thread::new(tracee, id, attributes, choices));
         self.current = id;
@@ -84,45 +94,79 @@ impl Threads {
     /// Ends a process with a wait status. Returns the signals that other processes must get for that.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) -> Vec<(Id, SignalInfo)> {
         self.kill_threads(id);
-        let process = self.processes.get_mut(&id).expect("the process exists");
-        process.end(status);
-        let parent = process.parent;
+        self.processes.get_mut(&id).expect("the process exists").end(status);
 
-        // Init adopts its children.
-        let mut signals = vec![(parent, SignalInfo::of_child(id, status))];
-        for (child_id, child) in self.processes.iter_mut().filter(|(_, child)| child.parent == id) {
-            child.parent = INIT_ID;
-            if let Some(number) = child.death_signal {
-                signals.push((*child_id, SignalInfo::new(number, SI_USER, id)));
+        let adopter = self.adopter_of_children(id);
+        let mut orphans = self.process_ids();
+        orphans.retain(|child| self.processes[child].parent == id);
+
+        let mut signals = Vec::from_iter(self.report_to_parent(id));
+        for orphan in orphans {
+            let process = self.processes.get_mut(&orphan).expect("the child exists");
+            process.parent = adopter;
+            process.exit_signal = Some(SIGCHLD);
+            if let Some(number) = process.death_signal {
+                signals.push((orphan, SignalInfo::new(number, SI_USER, id)));
             }
+            signals.extend(self.report_to_parent(orphan));
         }
-
-        // A process stays as a zombie until its parent waits for it, unless that ignores SIGCHLD or is init.
-        if self.processes.get(&parent).is_some_and(|parent| !parent.waits_for_children()) {
-            self.processes.remove(&id);
-        }
-        self.processes.retain(|_, process| process.parent != INIT_ID || process.is_running());
         signals
     }
 
-    /// Returns a selected child of the current process that has ended, with its wait status.
-    pub(crate) fn ended_child(&self, selection: Selection) -> Result<Option<(Id, c_int)>, Errno> {
+    /// Returns the nearest ancestor of a process that is a subreaper, or else init.
+    fn adopter_of_children(&self, id: Id) -> Id {
+        let mut ancestor = self.processes[&id].parent;
+        while let Some(process) = self.processes.get(&ancestor)
+            && !process.is_subreaper
+        {
+            ancestor = process.parent;
+        }
+        ancestor
+    }
+
+    /// If a process has ended, returns the signal for its parent. It stays as a zombie until that waits for it, unless
+    /// that ignores SIGCHLD or is init.
+    fn report_to_parent(&mut self, id: Id) -> Option<(Id, SignalInfo)> {
+        let Process { parent, status, exit_signal, .. } = self.processes[&id];
+        let status = status?;
+
+        let is_awaited = self
+            .processes
+            .get(&parent)
+            .is_some_and(|parent| parent.waits_for_children() || exit_signal != Some(SIGCHLD));
+        if !is_awaited {
+            self.processes.remove(&id);
+        }
+        Some((parent, SignalInfo { number: exit_signal?, ..SignalInfo::of_child(id, status) }))
+    }
+
+    /// Returns a selected child of the current process that has ended.
+    pub(crate) fn ended_child(
+        &self,
+        selection: Selection,
+        flags: WaitPidFlag,
+    ) -> Result<Option<EndedChild>, Errno> {
         let mut children = self.select(selection);
-        children.retain(|id| self.processes[id].parent == self.process_id());
+        children.retain(|id| {
+            let process = &self.processes[id];
+            process.parent == self.process_id() && process.is_seen_by(flags)
+        });
 
         // Without such a child the call fails, rather than waiting forever.
         if children.is_empty() {
             return Err(Errno::ECHILD);
         }
-        Ok(children.into_iter().find_map(|id| Some((id, self.processes[&id].status?))))
+        Ok(children.into_iter().find_map(|id| {
+            let child = &self.processes[&id];
+            let cpu_time = child.cpu_time + child.children_cpu_time;
+            Some(EndedChild { id, status: child.status?, cpu_time })
+        }))
     }
 
-    /// Removes a child of the current process that has ended, and returns its CPU time.
-    pub(crate) fn reap(&mut self, id: Id) -> u64 {
-        let child = self.processes.remove(&id).expect("the child exists");
-        let cpu_time = child.cpu_time + child.children_cpu_time;
-        self.process().children_cpu_time += cpu_time;
-        cpu_time
+    /// Removes a child of the current process that has ended.
+    pub(crate) fn reap(&mut self, child: &EndedChild) {
+        self.processes.remove(&child.id);
+        self.process().children_cpu_time += child.cpu_time;
     }
 
     /// Ends the other threads of the current process, and gives the current one the id of the process.

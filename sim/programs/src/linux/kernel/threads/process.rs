@@ -1,6 +1,10 @@
 //! A process: the resources and the attributes that its threads share.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+};
 
 use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
@@ -8,15 +12,15 @@ use zerocopy::FromZeros as _;
 
 use super::{limits::Limits, stalls::breakpoints::Breakpoints, timers::PosixTimer};
 use crate::linux::{
-    abi::{CloneFlags, Id, SaFlags, SignalAction, SignalSet},
+    abi::{CloneFlags, Id, SaFlags, SignalAction, SignalSet, WaitPidFlag},
     kernel::{
-        clock::Timer, descriptors::Descriptors, fs::namespace::Anchor,
+        clock::Timer, descriptors::Descriptors, file::pidfd::PidFd, fs::dentries::Anchor,
         memory::address_space::AddressSpace, pending::SignalQueue,
     },
     platform::LoadedProgram,
 };
 
-/// The parent of the first process, and of orphans.
+/// The parent of the first process, and of orphans that no subreaper adopts.
 pub(crate) const INIT_ID: Id = 1;
 const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
 
@@ -35,12 +39,18 @@ pub(crate) struct Process {
     pub(crate) session: Id,
     /// The signal that it gets when its parent ends.
     pub(crate) death_signal: Option<c_int>,
+    /// The signal that its parent gets when it ends.
+    pub(super) exit_signal: Option<c_int>,
+    /// Whether it adopts the orphans among its descendants.
+    pub(crate) is_subreaper: bool,
 
     /// The first process of the command from which it descends, unless it belongs to the node's program.
     pub(crate) command: Option<Id>,
     pub(super) parent: Id,
     /// Its wait status, once it has ended.
     pub(super) status: Option<c_int>,
+    /// Its pidfds share this, because they may outlive it.
+    has_ended: Rc<Cell<bool>>,
     /// The CPU time of its threads, and of the children for which it has waited, in nanoseconds.
     pub(super) cpu_time: u64,
     pub(super) children_cpu_time: u64,
@@ -63,9 +73,12 @@ impl Process {
             group,
             session: group,
             death_signal: None,
+            exit_signal: Some(SIGCHLD),
+            is_subreaper: false,
             command: None,
             parent: INIT_ID,
             status: None,
+            has_ended: Rc::default(),
             cpu_time: 0,
             children_cpu_time: 0,
             actions: BTreeMap::new(),
@@ -93,9 +106,12 @@ impl Process {
             group: self.group,
             session: self.session,
             death_signal: None,
+            exit_signal: flags.exit_signal(),
+            is_subreaper: false,
             command: self.command,
             parent,
             status: None,
+            has_ended: Rc::default(),
             cpu_time: 0,
             children_cpu_time: 0,
             actions: self.actions.clone(),
@@ -108,13 +124,16 @@ impl Process {
         self.memory.replace_program(program);
         self.breakpoints = Rc::default();
         self.timers.clear();
+        self.exit_signal = Some(SIGCHLD);
         self.actions.retain(|_, action| action.handler == SIG_IGN);
     }
 
     /// Releases its resources.
     pub(super) fn end(&mut self, status: c_int) {
         self.status = Some(status);
+        self.has_ended.set(true);
         self.descriptors = Descriptors::default();
+        self.directory = Anchor::Fixed(ROOT.into());
         self.memory = AddressSpace::default();
         self.breakpoints = Rc::default();
         self.alarm = Timer::default();
@@ -127,6 +146,17 @@ impl Process {
 
     pub(crate) fn is_running(&self) -> bool {
         self.status.is_none()
+    }
+
+    /// Returns a pidfd of this process, whose id is `id`.
+    pub(crate) fn pidfd(&self, id: Id) -> PidFd {
+        PidFd::new(id, self.has_ended.clone())
+    }
+
+    /// Returns whether a wait of its parent with these flags concerns it. A plain one sees only children that send SIGCHLD.
+    pub(super) fn is_seen_by(&self, flags: WaitPidFlag) -> bool {
+        let is_clone = self.exit_signal != Some(SIGCHLD);
+        flags.contains(WaitPidFlag::__WALL) || is_clone == flags.contains(WaitPidFlag::__WCLONE)
     }
 
     pub(crate) fn cpu_time(&self) -> u64 {

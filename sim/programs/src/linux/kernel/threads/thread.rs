@@ -8,7 +8,8 @@ use super::{choices::Choices, pace::Pace, stalls::passes::Position, wait_loops::
 use crate::linux::{
     abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
-        file::description::Description, memory::address_space::SharedAddress, pending::SignalQueue,
+        file::description::Description, fs::locks::AwaitedRange,
+        memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
     trace::TracedCall,
@@ -70,6 +71,8 @@ pub(crate) struct Progress {
     pub(crate) end_offset: u64,
     /// Whether an fsync has taken effect, and only waits.
     pub(crate) is_synced: bool,
+    /// The range that it waits to lock for its process.
+    pub(crate) awaited_range: Option<AwaitedRange>,
     /// The signals that are blocked during the wait, if they are not the thread's own.
     pub(crate) wait_mask: Option<SignalSet>,
     /// Where the rest of a sleep is written if a signal interrupts it.
@@ -87,6 +90,7 @@ impl Progress {
 #[derive(Clone)]
 pub(crate) struct ThreadAttributes {
     pub(crate) has_no_new_privileges: bool,
+    pub(crate) keeps_capabilities: bool,
     pub(crate) name: String,
     /// Whether the program has set the name.
     is_name_chosen: bool,
@@ -101,6 +105,7 @@ impl ThreadAttributes {
     pub(super) fn new(cores: u64) -> Self {
         Self {
             has_no_new_privileges: false,
+            keeps_capabilities: false,
             name: String::new(),
             is_name_chosen: false,
             blocked: SignalSet::default(),

@@ -1,22 +1,44 @@
 //! The calls that change the mode, the owner, the times and the length of a file.
 
+use std::rc::Rc;
+
 use harness::guest::InodeTimes;
 use libc::{S_IFDIR, S_IFIFO, S_IFREG, UTIME_NOW, UTIME_OMIT, mode_t};
 use nix::errno::Errno;
 
-use super::identity::setreuid;
+use super::identity::{UNCHANGED, setreuid};
 use crate::linux::{
     abi::{
-        AccessFlags, AtFlags, DISK_BYTES, FallocateFlags, Fd, PathPtr, Time, Timespec, Timeval,
-        UserPtr, errno_of,
+        AccessFlags, AtFlags, DISK_BYTES, FallocateFlags, Fd, InotifyMask, PathPtr, Time, Timespec,
+        Timeval, UserPtr, errno_of,
     },
     kernel::{
         file::{description::check_offset, sdk_output::SdkOutput},
-        fs::{namespace::OwnFile, status::Status},
+        fs::{dentries::Dentry, namespace::OwnFile, status::Status},
         routines::call::{OK, Outcome},
         state::Kernel,
     },
 };
+
+/// The file that a call changes, with the name by which the call has reached it. A memfd has none.
+struct Target {
+    file: OwnFile,
+    dentry: Option<Rc<Dentry>>,
+}
+
+impl Target {
+    fn named(dentry: Rc<Dentry>) -> Self {
+        Self { file: dentry.file().clone(), dentry: Some(dentry) }
+    }
+
+    /// Ends the call, with an event for the watches.
+    fn report(&self, event: InotifyMask) -> Outcome {
+        if let Some(dentry) = &self.dentry {
+            dentry.report_change(event);
+        }
+        OK
+    }
+}
 
 /// Returns the file of a call that takes a directory, a path and flags. Without a path, that is the descriptor's own.
 fn target(
@@ -24,20 +46,20 @@ fn target(
     directory: Fd,
     path: PathPtr,
     flags: AtFlags,
-) -> Result<OwnFile, Errno> {
+) -> Result<Target, Errno> {
     let name = if path.is_null() { String::new() } else { kernel.load_path(path)? };
     let is_empty = name.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH);
     if !path.is_null() && !is_empty {
         let location = kernel.resolve(directory, &name, flags.into())?;
-        return kernel.open_own(location);
+        return kernel.find_own(location).map(Target::named);
     }
 
     let description = kernel.description(directory)?;
     if let Some(file) = description.own_file() {
-        return Ok(file);
+        return Ok(Target { file, dentry: description.dentry() });
     }
     match description.path()? {
-        Some(path) => kernel.open_own(kernel.namespace.location_of(&path)),
+        Some(path) => kernel.find_own(kernel.namespace.location_of(&path)).map(Target::named),
         None => kernel.recorder.refuse("a change to the attributes of a stream", Errno::EPERM),
     }
 }
@@ -56,9 +78,10 @@ pub(crate) fn fchmod(kernel: &mut Kernel, fd: Fd, mode: mode_t) -> Outcome {
 }
 
 pub(crate) fn fchmodat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: mode_t) -> Outcome {
-    let file = target(kernel, directory, path, AtFlags::empty())?;
-    file.inode.set_mode(mode & 0o7777).map_err(errno_of)?;
-    file.mark_changed().and(OK)
+    let target = target(kernel, directory, path, AtFlags::empty())?;
+    target.file.inode.set_mode(mode & 0o7777).map_err(errno_of)?;
+    target.file.mark_changed()?;
+    target.report(InotifyMask::ATTRIB)
 }
 
 pub(crate) fn chown(kernel: &mut Kernel, path: PathPtr, user: u32, group: u32) -> Outcome {
@@ -86,9 +109,10 @@ pub(crate) fn fchownat(
     group: u32,
     flags: AtFlags,
 ) -> Outcome {
-    let file = target(kernel, directory, path, flags)?;
+    let target = target(kernel, directory, path, flags)?;
     setreuid(kernel, user, group)?;
-    file.mark_changed().and(OK)
+    target.file.mark_changed()?;
+    if user == UNCHANGED && group == UNCHANGED { OK } else { target.report(InotifyMask::ATTRIB) }
 }
 
 pub(crate) fn utime(kernel: &mut Kernel, path: PathPtr, times: UserPtr<[i64; 2]>) -> Outcome {
@@ -114,7 +138,7 @@ pub(crate) fn utimensat(
 }
 
 /// Sets the times of the last read and of the last modification. Without any, both are the present.
-fn set_times<const UNIT_NS: u64>(file: &OwnFile, new: Option<[Time<UNIT_NS>; 2]>) -> Outcome {
+fn set_times<const UNIT_NS: u64>(target: &Target, new: Option<[Time<UNIT_NS>; 2]>) -> Outcome {
     let new = new.unwrap_or([Time { seconds: 0, fraction: UTIME_NOW }; 2]);
     if new
         .iter()
@@ -133,19 +157,28 @@ fn set_times<const UNIT_NS: u64>(file: &OwnFile, new: Option<[Time<UNIT_NS>; 2]>
             times.changed = now;
         }
     };
-    file.inode.update_times(update).map_err(errno_of).and(OK)
+    target.file.inode.update_times(update).map_err(errno_of)?;
+
+    // Setting only one time counts as the operation that it stands for.
+    match new.map(|time| time.fraction) {
+        [UTIME_OMIT, UTIME_OMIT] => OK,
+        [_, UTIME_OMIT] => target.report(InotifyMask::ACCESS),
+        [UTIME_OMIT, _] => target.report(InotifyMask::MODIFY),
+        _ => target.report(InotifyMask::ATTRIB),
+    }
 }
 
 pub(crate) fn truncate(kernel: &mut Kernel, path: PathPtr, length: u64) -> Outcome {
     check_offset(length)?;
-    let file = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
-    let status = Status::of(&file)?;
+    let target = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
+    let status = Status::of(&target.file)?;
     match status.kind() {
         S_IFREG => status.check_access(AccessFlags::W_OK)?,
         S_IFDIR => return Err(Errno::EISDIR),
         _ => return Err(Errno::EINVAL),
     }
-    set_length(kernel, &file, length)
+    set_length(kernel, &target.file, length)?;
+    target.report(InotifyMask::MODIFY)
 }
 
 pub(crate) fn ftruncate(kernel: &mut Kernel, fd: Fd, length: u64) -> Outcome {
@@ -156,7 +189,8 @@ pub(crate) fn ftruncate(kernel: &mut Kernel, fd: Fd, length: u64) -> Outcome {
     }
 
     let file = description.own_file().filter(|_| description.is_writable()).ok_or(Errno::EINVAL)?;
-    set_length(kernel, &file, length)
+    set_length(kernel, &file, length)?;
+    Target { file, dentry: description.dentry() }.report(InotifyMask::MODIFY)
 }
 
 pub(crate) fn fallocate(
@@ -186,7 +220,11 @@ pub(crate) fn fallocate(
 
     file.inode.reserve(end).map_err(errno_of)?;
     let grows = flags.is_empty() && end > file.inode.length().map_err(errno_of)?;
-    if grows { set_length(kernel, &file, end) } else { OK }
+    if grows {
+        set_length(kernel, &file, end)?;
+    }
+    description.report(InotifyMask::MODIFY);
+    OK
 }
 
 fn set_length(kernel: &mut Kernel, file: &OwnFile, length: u64) -> Outcome {

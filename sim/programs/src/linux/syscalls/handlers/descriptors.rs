@@ -3,8 +3,9 @@
 use libc::{
     CLOSE_RANGE_CLOEXEC, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_GETLK, F_GETPIPE_SZ,
     F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW, F_SETOWN,
-    F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD, SIOCGIFCONF,
-    SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGPGRP, TIOCGWINSZ, TIOCOUTQ, c_int, c_ulong,
+    F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD,
+    PIDFD_GET_INFO, SIOCGIFCONF, SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGPGRP, TIOCGWINSZ,
+    TIOCOUTQ, c_int, c_ulong,
 };
 use nix::errno::Errno;
 
@@ -155,6 +156,9 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         FIONREAD => kernel.store(argument.get(), &(description.unread()? as c_int)),
         TIOCOUTQ => count_in_flight(kernel, &description, argument.get()),
         FICLONE => Err(Errno::ENOTSUP),
+
+        // It is newer than the simulated kernel. Libraries fall back to `/proc/self/fdinfo`.
+        PIDFD_GET_INFO => Err(Errno::ENOTTY),
 
         // Only the SDKs' file is a terminal, whose `termios` and `winsize` are all zeros. glibc asks for either form of the first.
         TCGETS if is_terminal => kernel.store(argument.get(), &[0_u8; 36]),

@@ -2,10 +2,9 @@
 
 use libc::{mode_t, pid_t};
 use nix::errno::Errno;
-use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{Capabilities, Id, USER_ID, UserPtr},
+    abi::{Id, USER_ID, UserPtr},
     kernel::{
         routines::call::{OK, Outcome, value},
         state::Kernel,
@@ -13,7 +12,7 @@ use crate::linux::{
 };
 
 /// The argument of `setresuid` that keeps an id.
-const UNCHANGED: u32 = u32::MAX;
+pub(super) const UNCHANGED: u32 = u32::MAX;
 
 pub(crate) fn getpid(kernel: &mut Kernel) -> Outcome {
     value(kernel.threads.process_id())
@@ -105,12 +104,4 @@ pub(crate) fn setresuid(kernel: &mut Kernel, real: u32, effective: u32, saved: u
         setuid(kernel, id)?;
     }
     OK
-}
-
-pub(crate) fn capget(
-    kernel: &mut Kernel,
-    _header: UserPtr,
-    result: UserPtr<[Capabilities; 2]>,
-) -> Outcome {
-    kernel.store_optional(result, &[Capabilities::new_zeroed(); 2])
 }

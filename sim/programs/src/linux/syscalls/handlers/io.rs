@@ -13,6 +13,8 @@ use crate::linux::{
         file::{
             description::{Description, check_offset},
             interface::{Context, Direction, MAX_CHUNK_BYTES},
+            regular::TextFile,
+            thread_name::ThreadName,
         },
         routines::{
             call::{Outcome, value},
@@ -20,7 +22,7 @@ use crate::linux::{
         },
         socket::state::Socket,
         state::Kernel,
-        threads::thread::Progress,
+        threads::thread::{MAX_NAME_BYTES, Progress},
     },
 };
 
@@ -170,6 +172,10 @@ fn write_buffers(
     if offset.is_some() && !description.file().is_seekable() {
         return Err(Errno::ESPIPE);
     }
+    if let Some(mut file) = description.downcast::<ThreadName>() {
+        return rename_thread(kernel, &mut file, buffers);
+    }
+
     let put = |context: &mut Context<'_>, bytes| description.write(context, offset, bytes);
     let Some(file) = description.own_file() else {
         return write_stream(kernel, &description, buffers, MsgFlags::empty(), put);
@@ -198,6 +204,22 @@ fn write_buffers(
         return value(transferred);
     }
     sync_files(kernel, &[(file, Some(end_offset - transferred as u64..end_offset))], transferred)
+}
+
+/// Handles a write to a thread's `comm`. It takes all bytes, and keeps those that fit.
+fn rename_thread(kernel: &mut Kernel, file: &mut ThreadName, buffers: &[Buffer]) -> Outcome {
+    let bytes = kernel.gather(buffers, 0, MAX_NAME_BYTES)?;
+    let name = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+
+    let caller = kernel.threads.process_id();
+    let thread = kernel.threads.named_thread(file.thread)?;
+    if thread.process() != caller {
+        return Err(Errno::EINVAL);
+    }
+
+    thread.attributes.set_name(&String::from_utf8_lossy(name));
+    file.contents = TextFile(format!("{}\n", thread.attributes.name));
+    value(total_length(buffers))
 }
 
 fn check_alignment(

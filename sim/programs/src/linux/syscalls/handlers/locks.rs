@@ -13,7 +13,7 @@ use crate::linux::{
     abi::{Fd, Flock, Id, LockRequest, UserPtr},
     kernel::{
         file::description::{Description, check_offset},
-        fs::locks::{Lock, LockOwner},
+        fs::locks::{AwaitedRange, Lock, LockOwner},
         routines::call::{OK, Outcome},
         state::Kernel,
         threads::thread::Wait,
@@ -109,7 +109,13 @@ fn store_conflict(kernel: &mut Kernel, result: UserPtr<Flock>, conflict: Option<
 }
 
 fn lock(kernel: &mut Kernel, wanted: Lock, waits: bool) -> Outcome {
+    let range = AwaitedRange::of(&wanted).filter(|_| waits);
     if !kernel.locks.try_lock(wanted) {
+        if range.is_some_and(|range| would_deadlock(kernel, range)) {
+            return Err(Errno::EDEADLK);
+        }
+        kernel.progress().awaited_range = range;
+
         // The first attempt may have released a shared lock, for which another thread waits.
         if kernel.progress().parked.is_none() {
             kernel.threads.notify();
@@ -120,6 +126,15 @@ fn lock(kernel: &mut Kernel, wanted: Lock, waits: bool) -> Outcome {
     // It may have replaced an exclusive lock with a shared one.
     kernel.threads.notify();
     OK
+}
+
+fn would_deadlock(kernel: &mut Kernel, range: AwaitedRange) -> bool {
+    let threads = &kernel.threads;
+    let awaited_by = |process| {
+        let mut members = threads.threads_of(process).into_iter();
+        members.find_map(|id| threads.find_thread(id)?.progress.awaited_range)
+    };
+    kernel.locks.would_deadlock(threads.process_id(), range, awaited_by)
 }
 
 fn unlock(kernel: &mut Kernel, wanted: &Lock) -> Outcome {

@@ -10,11 +10,13 @@
 //! it. With `Tracee::real_call` the handler makes a call of its own in the stopped thread, and sees the result.
 
 pub(crate) mod attributes;
+pub(crate) mod capabilities;
 pub(crate) mod descriptors;
 pub(crate) mod durability;
 pub(crate) mod exec;
 pub(crate) mod futex;
 pub(crate) mod identity;
+pub(crate) mod inotify;
 pub(crate) mod io;
 pub(crate) mod ipc;
 pub(crate) mod locks;
@@ -22,6 +24,7 @@ pub(crate) mod memory;
 pub(crate) mod messages;
 pub(crate) mod names;
 pub(crate) mod open;
+pub(crate) mod pidfd;
 pub(crate) mod poll;
 pub(crate) mod process;
 pub(crate) mod scheduling;

@@ -5,10 +5,11 @@ use libc::{S_IFBLK, S_IFCHR, S_IFDIR, S_IFIFO, S_IFMT, S_IFREG, S_IFSOCK, mode_t
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{AccessFlags, AtFlags, Fd, PathPtr, RenameFlags, UserPtr, c_string, errno_of},
+    abi::{AccessFlags, AtFlags, Fd, PathPtr, RenameFlags, UserPtr, errno_of, path_bytes},
     kernel::{
         fs::{
-            namespace::{Anchor, Location, OwnFile, OwnPath},
+            dentries::Anchor,
+            namespace::{Location, OwnFile, OwnPath},
             status::Status,
         },
         routines::{
@@ -107,11 +108,14 @@ pub(crate) fn unlinkat(
 
     let own = kernel.require_own(location)?;
     check_parent(&own)?;
-    let file = own.open()?;
+    let dentry = kernel.dentries.find(&own)?;
     let OwnPath { volume, path, .. } = &own;
     let removed =
         if removes_directory { volume.remove_directory(path) } else { volume.remove_file(path) };
     kernel.recorder.check_change(removed)?;
+
+    let file = dentry.file().clone();
+    dentry.remove();
     mark_renamed(&file, &[own])
 }
 
@@ -175,11 +179,14 @@ pub(crate) fn renameat2(
         Status::at(&old)?.check_access(AccessFlags::W_OK)?;
     }
 
+    let moved = kernel.dentries.find(&old)?;
+    let replaced = kernel.dentries.find(&new).ok();
+
     // The disk writes back a file that replaces another, so it needs the file's mapped pages.
-    let file = old.open()?;
-    kernel.page_cache.flush(file.key);
+    kernel.page_cache.flush(moved.file().key);
     kernel.recorder.check_change(old.volume.rename(&old.path, &new.path))?;
-    mark_renamed(&file, &[old, new])
+    kernel.dentries.rename(&moved, &new, replaced)?;
+    mark_renamed(moved.file(), &[old, new])
 }
 
 pub(crate) fn link(kernel: &mut Kernel, old: PathPtr, new: PathPtr) -> Outcome {
@@ -208,7 +215,10 @@ pub(crate) fn linkat(
         _ if is_directory => Err(Errno::EPERM),
         Location::Own(old) if old.mount == new.mount => {
             kernel.recorder.check_change(old.volume.link(&old.path, &new.path))?;
-            mark_renamed(&old.open()?, &[new])
+            let dentry = kernel.dentries.find(&new)?;
+            dentry.report_link_count();
+            dentry.report_creation();
+            mark_renamed(dentry.file(), &[new])
         }
         _ => Err(Errno::EXDEV),
     }
@@ -227,14 +237,15 @@ pub(crate) fn fchdir(kernel: &mut Kernel, fd: Fd) -> Outcome {
 fn enter(kernel: &mut Kernel, location: &Location) -> Outcome {
     kernel.status_at(location)?.check_searchable()?;
     kernel.threads.process().directory = match location {
-        Location::Own(own) => Anchor::Own(own.open()?),
+        Location::Own(own) => Anchor::Own(kernel.dentries.find(own)?),
         Location::Host(path) | Location::System(path) => Anchor::Fixed(path.clone()),
     };
     OK
 }
 
 pub(crate) fn getcwd(kernel: &mut Kernel, buffer: UserPtr, capacity: usize) -> Outcome {
-    let path = c_string(&kernel.threads.process().directory.absolute()?);
+    let mut path = path_bytes(&kernel.threads.process().directory.absolute()?);
+    path.push(0);
     if path.len() > capacity {
         return Err(Errno::ERANGE);
     }

@@ -7,7 +7,7 @@ use libc::{S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG, mode_t};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{AccessFlags, Fd, MFdFlags, OFlag, PathPtr, allows_writes, errno_of},
+    abi::{AccessFlags, Fd, InotifyMask, MFdFlags, OFlag, PathPtr, allows_writes, errno_of},
     kernel::{
         file::{
             description::Description,
@@ -15,8 +15,10 @@ use crate::linux::{
             fifo::Fifo,
             regular::{HostFile, TextFile},
             sdk_output::SdkOutput,
+            thread_name::ThreadName,
         },
         fs::{
+            dentries::Dentry,
             namespace::{Location, OwnFile},
             status::Status,
         },
@@ -75,8 +77,11 @@ pub(crate) fn openat(
         (Ok(_), _) if is_exclusive => Err(Errno::EEXIST),
         (Ok(status), location) => open_existing(kernel, location, status, flags),
         (Err(Errno::ENOENT), location) if creates => {
-            let file = kernel.create_inode(location, InodeKind::File, mode)?;
-            value(kernel.install(file, flags)?)
+            let own = kernel.require_free(location)?;
+            let file = kernel.create_unwatched(&own, InodeKind::File, mode)?;
+            let dentry = kernel.dentries.find(&own)?;
+            dentry.report_creation();
+            value(kernel.install_named(file, Some(dentry), flags)?)
         }
         (Err(error), Location::System(path)) => {
             kernel.report_missing(&path);
@@ -101,7 +106,15 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
         S_IFDIR if writes || flags.contains(OFlag::O_CREAT) => return Err(Errno::EISDIR),
         S_IFDIR => {
             status.check_access(access_of(flags))?;
-            return value(kernel.install(Directory::open(location, status)?, flags)?);
+            let dentry = match &location {
+                Location::Own(own) => Some(kernel.dentries.find(own)?),
+                Location::Host(_) | Location::System(_) => None,
+            };
+            return value(kernel.install_named(
+                Directory::open(location, status)?,
+                dentry,
+                flags,
+            )?);
         }
         _ if flags.contains(OFlag::O_DIRECTORY) => return Err(Errno::ENOTDIR),
         S_IFLNK if !flags.contains(OFlag::O_PATH) => return Err(Errno::ELOOP),
@@ -111,13 +124,19 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
     let system_file =
         if let Location::System(path) = &location { kernel.system_file(path) } else { None };
     match (system_file, location) {
-        (Some(SystemFile::Descriptor(fd)), _) => match kernel.description(fd)?.own_file() {
-            Some(removed) => open_own(kernel, removed, flags),
-            None => reopen_stream(kernel, fd, flags),
-        },
+        (Some(SystemFile::Descriptor(fd)), _) => {
+            let description = kernel.description(fd)?;
+            match description.own_file() {
+                Some(removed) => open_own(kernel, removed, description.dentry(), flags),
+                None => reopen_stream(kernel, fd, flags),
+            }
+        }
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
         (Some(SystemFile::SdkOutput), _) => {
             value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
+        }
+        (Some(SystemFile::ThreadName(thread, text)), _) => {
+            value(kernel.install(ThreadName { thread, contents: TextFile(text) }, flags)?)
         }
         (Some(SystemFile::Text(text)), _) if !writes => {
             value(kernel.install(TextFile(text), flags)?)
@@ -131,8 +150,9 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
         }
         (_, location) => {
             // Opening a file of the host or a made-up one for writing also comes here, and is refused.
-            let file = kernel.require_own(location)?.open()?;
-            open_own(kernel, file, flags)
+            let own = kernel.require_own(location)?;
+            let dentry = kernel.dentries.find(&own)?;
+            open_own(kernel, dentry.file().clone(), Some(dentry), flags)
         }
     }
 }
@@ -151,7 +171,12 @@ fn reopen_stream(kernel: &mut Kernel, fd: Fd, flags: OFlag) -> Outcome {
     value(kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))?)
 }
 
-fn open_own(kernel: &mut Kernel, file: OwnFile, flags: OFlag) -> Outcome {
+fn open_own(
+    kernel: &mut Kernel,
+    file: OwnFile,
+    dentry: Option<Rc<Dentry>>,
+    flags: OFlag,
+) -> Outcome {
     let status = Status::of(&file)?;
     status.check_access(access_of(flags))?;
 
@@ -160,17 +185,22 @@ fn open_own(kernel: &mut Kernel, file: OwnFile, flags: OFlag) -> Outcome {
         S_IFREG if flags.contains(OFlag::O_TRUNC) => {
             kernel.recorder.check_change(kernel.page_cache.set_length(&file, 0))?;
             file.mark_modified()?;
+
+            // Watches learn of the truncation after the opening.
+            let fd = kernel.install_named(file, dentry, flags)?;
+            kernel.description(fd)?.report(InotifyMask::MODIFY);
+            return value(fd);
         }
         S_IFREG => {}
         S_IFIFO => {
             let fifo = Box::new(kernel.fifos.open(file, flags)?);
-            let description = Description::new(kernel.next_number(), fifo, flags);
+            let description = Description::new(kernel.next_number(), fifo, dentry, flags);
             kernel.threads.notify();
             return wait_for_peer(kernel, description, flags);
         }
         _ => return Err(Errno::ENXIO),
     }
-    value(kernel.install(file, flags)?)
+    value(kernel.install_named(file, dentry, flags)?)
 }
 
 /// Gives an end of a named pipe its descriptor, once the other end has been opened.
@@ -187,8 +217,9 @@ fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag
 /// Creates a temporary file, and removes its name at once.
 pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags) -> Outcome {
     let path = format!("/dev/shm/memfd:{}", kernel.next_number());
-    let file = kernel.create_inode(kernel.namespace.location_of(&path), InodeKind::File, 0o777)?;
-    file.inode.volume().remove_file(&path[1..]).map_err(errno_of)?;
+    let own = kernel.require_free(kernel.namespace.location_of(&path))?;
+    let file = kernel.create_unwatched(&own, InodeKind::File, 0o777)?;
+    own.volume.remove_file(&own.path).map_err(errno_of)?;
 
     let mut open_flags = OFlag::O_RDWR;
     open_flags.set(OFlag::O_CLOEXEC, flags.contains(MFdFlags::MFD_CLOEXEC));

@@ -1,21 +1,17 @@
-//! epoll, `poll`, `select` and inotify.
+//! epoll, `poll` and `select`.
 
 use std::rc::Rc;
 
 use libc::{EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, POLLNVAL, c_int};
 use nix::errno::Errno;
 
-use super::status::access;
 use crate::linux::{
     abi::{
-        AccessFlags, Buffer, EpollEvent, EpollFlags, Fd, MAX_DESCRIPTORS, OFlag, PathPtr, PollFd,
-        PollTimeout, SignalSet, Time, Timespec, Timeval, UserPtr,
+        Buffer, EpollEvent, EpollFlags, Fd, MAX_DESCRIPTORS, OFlag, PollFd, PollTimeout, SignalSet,
+        Time, Timespec, Timeval, UserPtr,
     },
     kernel::{
-        file::{
-            epoll::{Epoll, nest},
-            inotify::Inotify,
-        },
+        file::epoll::{Epoll, nest},
         readiness::ALWAYS_REPORTED,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
@@ -265,27 +261,4 @@ fn select_sets<const UNIT_NS: u64>(
         kernel.store_array(set, &result)?;
     }
     value(ready)
-}
-
-pub(crate) fn inotify_init(kernel: &mut Kernel) -> Outcome {
-    inotify_init1(kernel, OFlag::empty())
-}
-
-pub(crate) fn inotify_init1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
-    if !(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).contains(flags) {
-        return Err(Errno::EINVAL);
-    }
-    value(kernel.install(Inotify::default(), flags)?)
-}
-
-pub(crate) fn inotify_add_watch(kernel: &mut Kernel, fd: Fd, path: PathPtr) -> Outcome {
-    let description = kernel.description(fd)?;
-    let inotify = || description.downcast::<Inotify>().ok_or(Errno::EINVAL);
-
-    // The path may lead to this description, so it must not stay borrowed.
-    inotify()?;
-    access(kernel, path, AccessFlags::F_OK)?;
-
-    kernel.recorder.report("watches files with inotify, which reports no change");
-    value(inotify()?.add_watch())
 }

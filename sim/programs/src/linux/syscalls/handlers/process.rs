@@ -1,18 +1,24 @@
 //! The calls that start, end and wait for threads and processes.
 
 use libc::{
-    P_ALL, P_PGID, P_PID, PR_CAP_AMBIENT, PR_CAP_AMBIENT_IS_SET, PR_CAPBSET_READ, PR_GET_DUMPABLE,
-    PR_GET_NAME, PR_GET_NO_NEW_PRIVS, PR_GET_PDEATHSIG, PR_GET_SECUREBITS, PR_GET_THP_DISABLE,
+    P_ALL, P_PGID, P_PID, P_PIDFD, PR_CAP_AMBIENT, PR_CAPBSET_DROP, PR_CAPBSET_READ,
+    PR_GET_CHILD_SUBREAPER, PR_GET_DUMPABLE, PR_GET_KEEPCAPS, PR_GET_NAME, PR_GET_NO_NEW_PRIVS,
+    PR_GET_PDEATHSIG, PR_GET_SECUREBITS, PR_GET_THP_DISABLE, PR_SET_CHILD_SUBREAPER,
     PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG,
-    PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, W_EXITCODE, c_int, idtype_t, pid_t,
+    PR_SET_SECUREBITS, PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, SECBIT_KEEP_CAPS,
+    W_EXITCODE, c_int, idtype_t, pid_t,
 };
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
+use super::{
+    capabilities::{read_bounding_set, use_ambient_set},
+    pidfd::{install_pidfd, process_of_pidfd, store_next_pidfd},
+};
 use crate::linux::{
     abi::{
-        CloneFlags, Id, MAX_PROCESSES, MAX_SIGNAL, MAX_THREADS, Rusage, Selection, SignalInfo,
-        UserPtr, Variadic, WaitPidFlag, padded,
+        CloneFlags, Fd, Id, MAX_PROCESSES, MAX_SIGNAL, MAX_THREADS, OFlag, Rusage, Selection,
+        SignalInfo, UserPtr, Variadic, WaitPidFlag, padded,
     },
     kernel::{
         routines::call::{OK, Outcome, Reply, value},
@@ -29,8 +35,15 @@ pub(crate) fn clone(
     id_in_child: UserPtr<Id>,
     storage: UserPtr,
 ) -> Outcome {
-    if flags.intersects(CloneFlags::NAMESPACES | CloneFlags::PIDFD | CloneFlags::UNTRACED) {
-        return kernel.recorder.refuse("a process with namespaces or a pidfd", Errno::EINVAL);
+    if flags.intersects(CloneFlags::NAMESPACES | CloneFlags::UNTRACED) {
+        return kernel.recorder.refuse("a process with namespaces", Errno::EINVAL);
+    }
+    if flags.contains(CloneFlags::PIDFD) {
+        // The descriptor takes the place of the id.
+        if flags.intersects(CloneFlags::THREAD | CloneFlags::PARENT_SETTID) {
+            return Err(Errno::EINVAL);
+        }
+        store_next_pidfd(kernel, id_in_parent.cast())?;
     }
     if !kernel.threads.has_capacity(flags) {
         return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
@@ -44,14 +57,17 @@ pub(crate) fn clone(
             .report("clones a process, which shares nothing but memory with its creator");
     }
 
-    // The wait of a vfork and the ids are ours.
+    // The wait of a vfork, the pidfd and the ids are ours.
     let ids = CloneFlags::PARENT_SETTID | CloneFlags::CHILD_SETTID | CloneFlags::CHILD_CLEARTID;
-    let real_flags = flags - CloneFlags::VFORK - ids;
+    let real_flags = flags - CloneFlags::VFORK - CloneFlags::PIDFD - ids;
     let tracee = kernel.threads.thread().tracee.spawn(real_flags, stack, storage)?;
     let (id, child) = kernel.threads.add(tracee, flags);
 
     if flags.contains(CloneFlags::CHILD_CLEARTID) {
         child.exit_futex = id_in_child;
+    }
+    if flags.contains(CloneFlags::PIDFD) {
+        install_pidfd(kernel, id, OFlag::empty())?;
     }
     if flags.contains(CloneFlags::PARENT_SETTID) {
         kernel.store(id_in_parent, &id)?;
@@ -115,14 +131,14 @@ pub(crate) fn wait4(
     flags: WaitPidFlag,
     usage: UserPtr<Rusage>,
 ) -> Outcome {
-    let Some((child, status)) = kernel.threads.ended_child(selection)? else {
+    let Some(child) = kernel.threads.ended_child(selection, flags)? else {
         return wait_for_child(kernel, flags);
     };
 
-    let cpu_time = kernel.threads.reap(child);
-    kernel.store_optional(result, &status)?;
-    kernel.store_optional(usage, &Rusage::of(cpu_time))?;
-    value(child)
+    kernel.threads.reap(&child);
+    kernel.store_optional(result, &child.status)?;
+    kernel.store_optional(usage, &Rusage::of(child.cpu_time))?;
+    value(child.id)
 }
 
 pub(crate) fn waitid(
@@ -131,7 +147,9 @@ pub(crate) fn waitid(
     id: pid_t,
     result: UserPtr<SignalInfo>,
     flags: WaitPidFlag,
+    usage: UserPtr<Rusage>,
 ) -> Outcome {
+    let mut pidfd = None;
     let selection = match kind {
         _ if !flags.contains(WaitPidFlag::WEXITED) => {
             return kernel.recorder.refuse("a wait for a stopped process", Errno::EINVAL);
@@ -139,25 +157,43 @@ pub(crate) fn waitid(
         P_ALL => Selection::Others,
         P_PID => id.into(),
         P_PGID => id.wrapping_neg().into(),
+        P_PIDFD if id >= 0 => {
+            let description = pidfd.insert(kernel.description(Fd(id))?);
+            Selection::Process(process_of_pidfd(description)?)
+        }
         _ => return Err(Errno::EINVAL),
     };
 
-    let Some((child, status)) = kernel.threads.ended_child(selection)? else {
+    let Some(child) = kernel.threads.ended_child(selection, flags)? else {
         kernel.store_optional(result, &SignalInfo::new_zeroed())?;
+        if let Some(pidfd) = pidfd.filter(|_| !flags.contains(WaitPidFlag::WNOHANG)) {
+            if pidfd.flags().contains(OFlag::O_NONBLOCK) {
+                return Err(Errno::EAGAIN);
+            }
+            kernel.threads.thread().held = Some((Fd(id), pidfd));
+        }
         return wait_for_child(kernel, flags);
     };
 
     if !flags.contains(WaitPidFlag::WNOWAIT) {
-        kernel.threads.reap(child);
+        kernel.threads.reap(&child);
     }
-    kernel.store_optional(result, &SignalInfo::of_child(child, status))
+    kernel.store_optional(usage, &Rusage::of(child.cpu_time))?;
+    kernel.store_optional(result, &SignalInfo::of_child(child.id, child.status))
 }
 
 fn wait_for_child(kernel: &mut Kernel, flags: WaitPidFlag) -> Outcome {
     kernel.wait(Wait::Change, flags.contains(WaitPidFlag::WNOHANG).then_some(0), OK)
 }
 
-pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> Outcome {
+pub(crate) fn prctl(
+    kernel: &mut Kernel,
+    option: c_int,
+    argument: Variadic,
+    third: u64,
+    fourth: u64,
+    fifth: u64,
+) -> Outcome {
     let (thread, process) = kernel.threads.thread_and_process();
     match option {
         PR_GET_NAME => {
@@ -179,17 +215,39 @@ pub(crate) fn prctl(kernel: &mut Kernel, option: c_int, argument: Variadic) -> O
             OK
         }
 
-        // The machine has no core dumps, huge pages or privileges, and any timer may be late.
-        PR_GET_DUMPABLE => value(1),
-        PR_GET_SECUREBITS => value(0),
-        PR_GET_NO_NEW_PRIVS => value(i32::from(thread.attributes.has_no_new_privileges)),
+        PR_GET_CHILD_SUBREAPER => {
+            let is_subreaper = c_int::from(process.is_subreaper);
+            kernel.store(argument.get(), &is_subreaper)
+        }
+        PR_SET_CHILD_SUBREAPER => {
+            process.is_subreaper = argument.get::<u64>() != 0;
+            OK
+        }
+
+        // The user has no privileges, so these flags only read back.
+        PR_GET_NO_NEW_PRIVS => value(thread.attributes.has_no_new_privileges),
         PR_SET_NO_NEW_PRIVS => {
             thread.attributes.has_no_new_privileges = true;
             OK
         }
-        PR_CAP_AMBIENT if argument.get::<c_int>() == PR_CAP_AMBIENT_IS_SET => value(0),
+        PR_GET_KEEPCAPS => value(thread.attributes.keeps_capabilities),
+        PR_SET_KEEPCAPS if argument.get::<u64>() > 1 => Err(Errno::EINVAL),
+        PR_SET_KEEPCAPS => {
+            thread.attributes.keeps_capabilities = argument.get::<u64>() == 1;
+            OK
+        }
+        PR_GET_SECUREBITS => {
+            value(if thread.attributes.keeps_capabilities { SECBIT_KEEP_CAPS } else { 0 })
+        }
+
+        PR_CAPBSET_READ => read_bounding_set(argument.get()),
+        PR_CAP_AMBIENT => use_ambient_set(argument.get(), third, [fourth, fifth]),
+        PR_CAPBSET_DROP | PR_SET_SECUREBITS => Err(Errno::EPERM),
+
+        // The machine has no core dumps or huge pages, and any timer may be late.
+        PR_GET_DUMPABLE => value(1),
         PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
-        | PR_SET_TIMERSLACK | PR_CAPBSET_READ | PR_SET_KEEPCAPS => OK,
+        | PR_SET_TIMERSLACK => OK,
         _ => kernel.recorder.refuse(format_args!("the prctl option {option}"), Errno::EINVAL),
     }
 }

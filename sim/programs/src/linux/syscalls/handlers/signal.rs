@@ -3,6 +3,7 @@
 use libc::{SI_TKILL, SI_USER, SIG_BLOCK, SIG_SETMASK, SIG_UNBLOCK, SIGKILL, SIGSTOP, c_int};
 use nix::errno::Errno;
 
+use super::pidfd::{process_of_directory, process_of_pidfd};
 use crate::linux::{
     abi::{
         Fd, Id, MAX_SIGNAL, OFlag, Selection, SignalAction, SignalInfo, SignalSet, Timespec,
@@ -123,6 +124,26 @@ pub(crate) fn rt_tgsigqueueinfo(
         kernel.signal_thread(thread, info);
     }
     OK
+}
+
+pub(crate) fn pidfd_send_signal(
+    kernel: &mut Kernel,
+    fd: Fd,
+    number: c_int,
+    info: UserPtr<SignalInfo>,
+    flags: u32,
+) -> Outcome {
+    if flags != 0 {
+        return Err(Errno::EINVAL);
+    }
+    let description = kernel.description(fd)?;
+    let process = process_of_pidfd(&description).or_else(|_| process_of_directory(&description))?;
+
+    match kernel.load_optional(info)? {
+        None => kill(kernel, Selection::Process(process), number),
+        Some(chosen) if chosen.number == number => rt_sigqueueinfo(kernel, process, number, info),
+        Some(_) => Err(Errno::EINVAL),
+    }
 }
 
 fn check_member(kernel: &Kernel, process: Id, thread: Id) -> Result<(), Errno> {

@@ -6,7 +6,10 @@ use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{AccessFlags, AtFlags, DISK_BYTES, Fd, PathPtr, Stat, Statfs, UserPtr},
+    abi::{
+        AccessFlags, AtFlags, DISK_BYTES, Fd, InotifyMask, PathPtr, Stat, Statfs, UserPtr,
+        path_bytes,
+    },
     kernel::{
         file::directory::Directory,
         fs::{namespace::Location, status::BLOCK_BYTES},
@@ -141,9 +144,9 @@ pub(crate) fn readlinkat(
     }
     let location = kernel.locate(directory, path, LastLink::Keep)?;
     kernel.status_at(&location)?;
-    let target = kernel.link_target(&location).ok_or(Errno::EINVAL)?;
+    let target = path_bytes(&kernel.link_target(&location).ok_or(Errno::EINVAL)?);
 
-    let bytes = &target.as_bytes()[..target.len().min(capacity)];
+    let bytes = &target[..target.len().min(capacity)];
     kernel.store_array(buffer, bytes).and(value(bytes.len()))
 }
 
@@ -161,6 +164,8 @@ pub(crate) fn getdents64(kernel: &mut Kernel, fd: Fd, buffer: UserPtr, capacity:
 
     let records = directory()?.records(offset, capacity as usize)?;
     description.set_offset(offset + records.len() as u64);
+    description.report(InotifyMask::ACCESS);
+
     let bytes = records.concat();
     kernel.store_array(buffer, &bytes).and(value(bytes.len()))
 }
