@@ -6,6 +6,7 @@ use super::{
     image::Image,
     lengths::{Lengths, Truncation},
     sector::{Tear, consecutive_runs, put, sector},
+    sparse::SparseBytes,
 };
 use crate::util::random::Random;
 
@@ -104,11 +105,11 @@ impl Content {
         }
     }
 
-    pub(super) fn cache(&self) -> &[u8] {
+    pub(super) fn cache(&self) -> &SparseBytes {
         &self.real.cache
     }
 
-    pub(super) fn platter(&self) -> &[u8] {
+    pub(super) fn platter(&self) -> &SparseBytes {
         &self.real.platter
     }
 
@@ -165,11 +166,7 @@ impl Content {
         }
 
         for image in self.images() {
-            let length = image.cache.len().max(at);
-            image.cache.resize(length, 0);
-            let (over, beyond) = bytes.split_at(length.min(end) - at);
-            image.cache[at..at + over.len()].copy_from_slice(over);
-            image.cache.extend_from_slice(beyond);
+            image.cache.write(at, bytes);
         }
     }
 
@@ -206,21 +203,20 @@ impl Content {
     /// Fsyncs the file. Returns the sectors that a write fault kept from becoming durable.
     pub(super) fn sync(&mut self) -> Vec<FaultySector> {
         self.settle_length(self.file_length());
+        self.grow_platters(self.length());
 
         // Without faults, every dirty sector reaches the platter, and adjacent ones are copied together.
         if self.pending.values().all(|pending| pending.fate == Fate::Written) {
             for (first, count) in consecutive_runs(std::mem::take(&mut self.pending).into_keys()) {
                 let range = self.range(first).start..self.range(first + count - 1).end;
                 for image in self.images() {
-                    image.persist_and_grow(range.clone());
+                    image.persist(range.clone());
                 }
             }
-            self.grow_platters(self.length());
             return Vec::new();
         }
 
         // Otherwise only the fault-free image gets them all, and the difference is the corruption.
-        self.grow_platters(self.length());
         self.fork_ideal();
         let mut faulty = Vec::new();
         for (index, pending) in std::mem::take(&mut self.pending) {
@@ -320,8 +316,7 @@ impl Content {
 
     fn grow_platters(&mut self, length: usize) {
         for image in self.images() {
-            let length = image.platter.len().max(length);
-            image.platter.resize(length, 0);
+            image.platter.grow(length);
         }
     }
 
@@ -392,9 +387,8 @@ impl Content {
     /// Returns the end of the file to the platter.
     fn restore(&mut self, Truncation { at, bytes, length }: &Truncation) {
         self.settle_length(*length);
-        for image in self.images().filter(|_| !bytes.is_empty()) {
-            image.platter.resize(*at, 0);
-            image.platter.extend(bytes);
+        for image in self.images() {
+            image.platter.replace_end(bytes, *at);
         }
     }
 
@@ -456,6 +450,14 @@ impl Content {
         (0..count).filter(|index| !self.pending.contains_key(index))
     }
 
+    /// Like [`at_rest`](Self::at_rest), without the holes.
+    pub(super) fn stored_at_rest(&self) -> impl Iterator<Item = usize> {
+        let size = self.sector_bytes;
+        let ranges = self.real.platter.stored_ranges().into_iter();
+        let sectors = ranges.flat_map(move |range| range.start / size..range.end.div_ceil(size));
+        sectors.filter(|index| !self.pending.contains_key(index))
+    }
+
     /// Returns the number of bytes of a sector that lie within the file.
     pub(super) fn bytes_of(&self, sector: usize) -> usize {
         self.length().saturating_sub(sector * self.sector_bytes).min(self.sector_bytes)
@@ -479,7 +481,7 @@ impl Content {
         self.fork_ideal();
         let dirty: Vec<usize> = self.dirty().collect();
         let mut on_platter = self.real.platter.clone();
-        on_platter.resize(self.length(), 0);
+        on_platter.resize(self.length());
         let before = std::mem::replace(&mut self.real.cache, on_platter);
         for index in dirty {
             put(&mut self.real.cache, index, &sector(&before, index, self.sector_bytes));
@@ -489,7 +491,7 @@ impl Content {
     /// Returns the offset and length of each range in which the platter differs from a fault-free one.
     pub(super) fn damaged(&self) -> Vec<(usize, usize)> {
         let Some(ideal) = &self.ideal else { return Vec::new() };
-        let pairs = self.real.platter.iter().zip(&ideal.platter).enumerate();
+        let pairs = self.real.platter.to_vec().into_iter().zip(ideal.platter.to_vec()).enumerate();
         consecutive_runs(pairs.filter(|(_, (real, ideal))| real != ideal).map(|(at, _)| at))
     }
 }

@@ -156,7 +156,13 @@ impl State {
         let files: Vec<FileId> = self.names.current().values().copied().collect();
         let mut sectors = Vec::new();
         for file in files {
-            sectors.extend(self.content(file).at_rest().map(|index| Sector { file, index }));
+            let content = &self.files[&file].content;
+            let to_sector = |index| Sector { file, index };
+            if self.counts_holes {
+                sectors.extend(content.at_rest().map(to_sector));
+            } else {
+                sectors.extend(content.stored_at_rest().map(to_sector));
+            }
         }
         sectors
     }

@@ -1,12 +1,13 @@
-//! The parts of a volume that only an emulated kernel uses: times, space and named pipes.
+//! The parts of a volume that only an emulated kernel uses: times, space, quotas and named pipes.
 
 #![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 
-use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{io, ops::Range, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::{
     inode::Inode,
     names::FileId,
+    quota::Quota,
     tree::{InodeKind, InodeStatus, InodeTimes},
     volume::Volume,
     write_back::WriteBack,
@@ -60,14 +61,36 @@ impl Volume {
         }
     }
 
-    /// Returns the number of bytes in use.
+    /// Limits the data in all files, and with it their number. Holes do not count, and a file may be as long as on ext4.
+    ///
+    /// A change beyond the quota fails with `QuotaExceeded`. Its message names files by their paths beneath `mount_point`.
+    pub fn set_quota(&self, max_bytes: u64, mount_point: &'static str) {
+        let quota = Quota::of_guest(max_bytes, mount_point);
+        let state = &mut *self.lock();
+        state.guest_quota = Some(quota);
+        if let Some(tree) = &mut state.tree {
+            tree.set_quota(quota, false);
+        }
+    }
+
+    /// Returns the error of a [write through a mapping](Inode::write_mapped) that the quota has refused, here or on a
+    /// [scratch volume](Self::scratch). No call of the guest fails with that.
+    pub fn overflow(&self) -> Option<String> {
+        self.lock().overflow.get().cloned()
+    }
+
+    /// Returns the number of bytes in use, without holes.
     pub fn used_bytes(&self) -> u64 {
-        self.read(|tree| tree.disk.used_bytes())
+        self.read(|tree| tree.disk.used_bytes() - tree.disk.hole_bytes())
     }
 
     /// Returns the size of the disk while a fault keeps it full.
     pub fn capacity_bytes(&self) -> Option<u64> {
-        self.read(|tree| tree.disk.capacity_bytes)
+        self.read(|tree| {
+            let capacity = tree.disk.capacity_bytes?;
+            tree.disk.free_unreferenced();
+            Some(capacity.saturating_sub(tree.disk.hole_bytes()))
+        })
     }
 
     /// Returns the times of an inode whose status it has just returned.
@@ -100,6 +123,21 @@ impl Inode {
     /// Reserves the space for its first `length` bytes, so that writes to those succeed on a full disk.
     pub fn reserve(&self, length: u64) -> io::Result<()> {
         self.read(|tree| tree.disk.reserve(self.id, length))?
+    }
+
+    /// Returns the ranges between its holes, in ascending order. All other bytes are zeros.
+    pub fn stored_ranges(&self) -> io::Result<Vec<Range<u64>>> {
+        let ranges = self.read(|tree| tree.disk.content(self.id).cache().stored_ranges())?;
+        Ok(ranges.into_iter().map(|range| range.start as u64..range.end as u64).collect())
+    }
+
+    /// Writes bytes durably before the run, with no entry in the log.
+    pub fn install_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        self.read(|tree| {
+            tree.write(self.id, at, bytes)?;
+            tree.disk.content(self.id).sync();
+            Ok(())
+        })?
     }
 
     /// Returns the length up to which writes find space.

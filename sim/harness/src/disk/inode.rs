@@ -275,10 +275,17 @@ impl Inode {
     /// Records bytes that the process has written through a mapping. No crash point precedes that.
     pub fn write_mapped(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.volume.write_back(self.volume.0.now_us.load(Relaxed));
-        self.read(|tree| {
+        let written = self.read(|tree| {
             tree.attributes(self.id).times.modify(self.volume.wall_clock());
             tree.write(self.id, at, bytes)
-        })?
+        })?;
+
+        if let Err(error) = &written
+            && error.kind() == ErrorKind::QuotaExceeded
+        {
+            self.volume.lock().overflow.get_or_init(|| error.to_string());
+        }
+        written
     }
 
     /// Truncates the file, or extends it with zeros.

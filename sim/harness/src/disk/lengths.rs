@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use super::sparse::SparseBytes;
 use crate::util::random::Random;
 
 /// The number of unsynced lengths that are kept. Older ones never survive a power failure.
@@ -12,12 +13,12 @@ const MAX_UNSYNCED: usize = 16;
 pub(super) struct Truncation {
     /// The shortest length since the last fsync.
     pub(super) at: usize,
-    /// The durable bytes from there on. Zeros follow them, up to `length`.
-    pub(super) bytes: Vec<u8>,
+    /// The durable bytes from there on, at their offsets in the file. Zeros follow them, up to `length`.
+    pub(super) bytes: SparseBytes,
     pub(super) length: usize,
 }
 
-/// The lengths of a file. Zeros beyond its last written byte take no memory, so preallocation is free.
+/// The lengths of a file, which may exceed those of its cache and its platter.
 #[derive(Clone, Debug)]
 pub(super) struct Lengths {
     pub(super) current: usize,
@@ -58,7 +59,7 @@ impl Lengths {
     }
 
     /// Sets the length of a file whose durable bytes are `platter`.
-    pub(super) fn resize(&mut self, length: usize, platter: &[u8]) {
+    pub(super) fn resize(&mut self, length: usize, platter: &SparseBytes) {
         if length == self.current {
             return;
         }
@@ -66,14 +67,12 @@ impl Lengths {
         // A power failure may undo the truncation, so keep the durable bytes that it removes, followed by those that an
         // earlier unsynced truncation has removed.
         if length < self.durable {
-            let mut bytes = platter.get(length..).unwrap_or_default().to_vec();
+            let mut bytes = SparseBytes::default();
+            bytes.replace_end(platter, length);
             let mut old_length = self.durable;
             if let Some(earlier) = self.truncation.take() {
                 old_length = earlier.length;
-                if !earlier.bytes.is_empty() {
-                    bytes.resize(earlier.at - length, 0);
-                    bytes.extend(earlier.bytes);
-                }
+                bytes.replace_end(&earlier.bytes, earlier.at);
             }
             self.truncation = Some(Truncation { at: length, bytes, length: old_length });
             self.durable = length;

@@ -91,7 +91,9 @@ mod lengths;
 mod names;
 mod operation;
 pub(crate) mod power_report;
+mod quota;
 mod sector;
+mod sparse;
 mod state;
 #[cfg(test)]
 mod tests;

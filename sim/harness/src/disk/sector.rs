@@ -1,5 +1,6 @@
 //! The bytes of one sector, the ways in which it is torn, and runs of adjacent sectors.
 
+use super::sparse::SparseBytes;
 use crate::util::random::Random;
 
 /// The offset at which a sector is torn, and whether the part before it is the new one.
@@ -28,18 +29,17 @@ impl Tear {
 }
 
 /// Returns a full sector, zero-padded beyond the end of the file.
-pub(super) fn sector(content: &[u8], index: usize, size: usize) -> Vec<u8> {
-    let from = (index * size).min(content.len());
-    let mut bytes = content[from..(from + size).min(content.len())].to_vec();
-    bytes.resize(size, 0);
+pub(super) fn sector(content: &SparseBytes, index: usize, size: usize) -> Vec<u8> {
+    let mut bytes = vec![0; size];
+    content.read(index * size, &mut bytes);
     bytes
 }
 
 /// Copies a sector into a file, truncated at the end of the file.
-pub(super) fn put(into: &mut [u8], index: usize, sector: &[u8]) {
+pub(super) fn put(into: &mut SparseBytes, index: usize, sector: &[u8]) {
     let from = (index * sector.len()).min(into.len());
     let count = sector.len().min(into.len() - from);
-    into[from..from + count].copy_from_slice(&sector[..count]);
+    into.write(from, &sector[..count]);
 }
 
 /// Groups ascending numbers into consecutive runs, and returns the start and length of each.

@@ -1,15 +1,13 @@
 //! The state of a host's disk, and its file operations.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 
 use super::{
     content::{Content, WriteFault},
     damage::{Counts, Damage},
     names::{FileId, Names},
+    quota::Quota,
 };
-
-/// The maximum file size, so that a wrong offset fails instead of exhausting the simulation's memory.
-pub(super) const MAX_FILE_BYTES: u64 = 1 << 28;
 
 /// A file's contents, and the reference count of its open handles.
 #[derive(Debug)]
@@ -32,6 +30,9 @@ pub(super) struct State {
     pub(super) sector_bytes: usize,
     /// Whether a power failure tears no sector, and leaves no gap in what was appended, as on ext4.
     pub(super) has_ordered_appends: bool,
+    /// Whether the holes before a file's last write count as data: for the quota, and as places of corruption.
+    pub(super) counts_holes: bool,
+    pub(super) quota: Quota,
     pub(super) names: Names,
     pub(super) files: BTreeMap<FileId, Inode>,
     next: u64,
@@ -53,6 +54,8 @@ impl State {
         Self {
             sector_bytes,
             has_ordered_appends: false,
+            counts_holes: true,
+            quota: Quota::default(),
             names: Names::default(),
             files: BTreeMap::new(),
             next: 0,
@@ -144,6 +147,28 @@ impl State {
         self.files.values().map(sectors).sum::<u64>() * self.sector_bytes as u64
     }
 
+    /// Returns the part of the space in use that is neither written nor reserved.
+    pub(super) fn hole_bytes(&self) -> u64 {
+        let holes = |inode: &Inode| {
+            let needed = inode.reserved.max(inode.content.cache().stored_bytes() as u64);
+            inode.allocated_bytes().saturating_sub(needed)
+        };
+        self.files.values().map(holes).sum()
+    }
+
+    /// Returns the bytes of a file that count for the quota.
+    pub(super) fn stored_bytes(&self, id: FileId) -> u64 {
+        let cache = self.files[&id].content.cache();
+        (if self.counts_holes { cache.len() } else { cache.stored_bytes() }) as u64
+    }
+
+    /// Returns the number by which a write to a range would raise those.
+    pub(super) fn growth(&self, id: FileId, range: &Range<usize>) -> u64 {
+        let cache = self.files[&id].content.cache();
+        let appended = range.end.saturating_sub(cache.len());
+        (if self.counts_holes { appended } else { cache.missing_bytes(range) }) as u64
+    }
+
     /// Returns the number of free sectors.
     fn free_sectors(&mut self) -> u64 {
         let Some(capacity) = self.capacity_bytes else { return u64::MAX };
@@ -199,7 +224,8 @@ impl State {
 
     /// Writes as much as fits, and fails if that is not everything.
     pub(super) fn write(&mut self, id: FileId, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let offset = at.checked_add(bytes.len() as u64).filter(|end| *end <= MAX_FILE_BYTES);
+        let end = at.checked_add(bytes.len() as u64);
+        let offset = end.filter(|end| *end <= self.quota.max_file_bytes);
         let offset = offset.and_then(|_| usize::try_from(at).ok());
         let offset = offset.ok_or(io::ErrorKind::FileTooLarge)?;
 
@@ -224,11 +250,7 @@ impl State {
         let content = self.content(id);
         let from = usize::try_from(at).unwrap_or(usize::MAX).min(content.file_length());
         let count = into.len().min(content.file_length() - from);
-
-        let stored = content.cache().get(from..).unwrap_or_default();
-        let (bytes, zeros) = into[..count].split_at_mut(count.min(stored.len()));
-        bytes.copy_from_slice(&stored[..bytes.len()]);
-        zeros.fill(0);
+        content.cache().read(from, &mut into[..count]);
         count
     }
 }

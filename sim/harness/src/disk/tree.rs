@@ -10,17 +10,13 @@ use std::{
 
 use super::{
     names::{FileId, parent_of},
-    state::{MAX_FILE_BYTES, State},
+    quota::{Quota, beyond_limit},
+    state::State,
     write_back::WriteBack,
 };
 
 const SECTOR_BYTES: usize = 512;
-/// The maximum number of files and directories, and the maximum depth of a path.
-const MAX_ENTRIES: usize = 4_096;
-const MAX_DEPTH: usize = 32;
 const MAX_NAME_BYTES: usize = 255;
-/// The maximum number of bytes in all files, without the zeros after the last write of each.
-const MAX_STORED_BYTES: u64 = 512 << 20;
 
 /// The kind of an inode.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,10 +89,6 @@ pub(super) struct Tree {
     pub(super) write_back: Option<WriteBack>,
 }
 
-fn beyond_limit(kind: ErrorKind, limit: std::fmt::Arguments<'_>) -> io::Error {
-    io::Error::new(kind, format!("a simulated node's directory holds at most {limit}"))
-}
-
 fn is_within(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'))
 }
@@ -140,10 +132,11 @@ impl Tree {
         if path.is_empty() {
             return Ok(());
         }
-        if path.split('/').count() > MAX_DEPTH {
+        let max_depth = self.disk.quota.max_depth;
+        if path.split('/').count() > max_depth {
             return Err(beyond_limit(
                 ErrorKind::InvalidFilename,
-                format_args!("{MAX_DEPTH} levels"),
+                format_args!("{max_depth} levels"),
             ));
         }
         if !self.is_directory(self.find(parent_of(path))?) {
@@ -161,9 +154,8 @@ impl Tree {
         if self.disk.names.get(path).is_ok() {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        if self.disk.names.current().len() > MAX_ENTRIES {
-            let limit = format_args!("{MAX_ENTRIES} files and directories");
-            return Err(beyond_limit(ErrorKind::QuotaExceeded, limit));
+        if self.disk.names.current().len() > self.disk.quota.max_entries {
+            return Err(self.disk.quota.too_many_entries(path));
         }
         Ok(())
     }
@@ -210,7 +202,7 @@ impl Tree {
 
     pub(super) fn create(&mut self, path: &str, kind: InodeKind, now: i64) -> io::Result<FileId> {
         self.check_available(path)?;
-        if self.disk.files.len() > 2 * MAX_ENTRIES {
+        if self.disk.files.len() > 2 * self.disk.quota.max_entries {
             self.reclaim();
         }
         self.insert(path, kind, now)
@@ -240,7 +232,17 @@ impl Tree {
         self.disk.names.sync();
         self.disk.free_unreferenced();
         self.attributes.retain(|id, _| self.disk.files.contains_key(id));
-        self.stored_bytes = self.disk.files.values().map(|it| it.content.length() as u64).sum();
+        self.count_stored_bytes();
+    }
+
+    fn count_stored_bytes(&mut self) {
+        self.stored_bytes = self.disk.files.keys().map(|id| self.disk.stored_bytes(*id)).sum();
+    }
+
+    pub(super) fn set_quota(&mut self, quota: Quota, counts_holes: bool) {
+        self.disk.quota = quota;
+        self.disk.counts_holes = counts_holes;
+        self.count_stored_bytes();
     }
 
     pub(super) fn link(&mut self, original: &str, link: &str) -> io::Result<()> {
@@ -314,16 +316,16 @@ impl Tree {
     }
 
     pub(super) fn write(&mut self, id: FileId, at: u64, bytes: &[u8]) -> io::Result<()> {
+        let quota = self.disk.quota;
         let end = at.saturating_add(bytes.len() as u64);
-        check_length(end)?;
+        quota.check_length(end)?;
 
-        let growth = end.saturating_sub(self.disk.content(id).length() as u64);
-        if self.stored_bytes + growth > MAX_STORED_BYTES {
+        let growth = self.disk.growth(id, &(at as usize..end as usize));
+        if self.stored_bytes + growth > quota.max_stored_bytes {
             self.reclaim();
         }
-        if self.stored_bytes + growth > MAX_STORED_BYTES {
-            let limit = format_args!("{} MiB", MAX_STORED_BYTES >> 20);
-            return Err(beyond_limit(ErrorKind::QuotaExceeded, limit));
+        if self.stored_bytes + growth > quota.max_stored_bytes {
+            return Err(self.too_much_data(id));
         }
 
         self.stored_bytes += growth;
@@ -331,8 +333,17 @@ impl Tree {
         self.disk.write(id, at, bytes)
     }
 
+    fn too_much_data(&self, written: FileId) -> io::Error {
+        let files = self.disk.files.keys().copied();
+        let largest = files.max_by_key(|id| self.disk.stored_bytes(*id)).unwrap_or(written);
+        let name = |id| self.attributes[&id].name.as_str();
+        self.disk
+            .quota
+            .too_much_data(name(written), (name(largest), self.disk.stored_bytes(largest)))
+    }
+
     pub(super) fn set_len(&mut self, id: FileId, length: u64) -> io::Result<()> {
-        check_length(length)?;
+        self.disk.quota.check_length(length)?;
         if let Some(write_back) = &mut self.write_back
             && self.disk.content(id).file_length() as u64 != length
         {
@@ -370,14 +381,6 @@ impl Tree {
             self.attributes.entry(*id).and_modify(|attributes| attributes.name.clone_from(path));
         }
     }
-}
-
-fn check_length(length: u64) -> io::Result<()> {
-    if length > MAX_FILE_BYTES {
-        let limit = format_args!("{} MiB in one file", MAX_FILE_BYTES >> 20);
-        return Err(beyond_limit(ErrorKind::FileTooLarge, limit));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

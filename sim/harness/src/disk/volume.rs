@@ -7,7 +7,7 @@
 use std::{
     any::Any,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
@@ -17,6 +17,7 @@ use super::{
     crash_points::{CrashPoints, FileCrashPoint},
     names::FileId,
     power_report,
+    quota::Quota,
     tree::Tree,
     write_back::WriteBack,
 };
@@ -36,6 +37,8 @@ pub(crate) struct VolumeOptions {
     /// Whether it promises only what POSIX does, and not what ext4 adds.
     pub(crate) is_strict: bool,
     pub(crate) has_write_back: bool,
+    /// Whether the holes in a file count as data, unless the node is a guest.
+    pub(crate) counts_holes: bool,
     pub(crate) keeps_text: bool,
 }
 
@@ -77,6 +80,10 @@ pub(super) struct VolumeState {
     /// Whether the sites of its operations are reported.
     pub(super) has_sites: bool,
     pub(super) activity: Activity,
+    /// The limits that a guest has set.
+    pub(super) guest_quota: Option<Quota>,
+    /// The error of the first write through a mapping that the quota has refused, here or on a scratch volume.
+    pub(super) overflow: Arc<OnceLock<String>>,
     /// The values that a guest's kernel holds until the power fails.
     kernel_memory: Vec<Arc<dyn Any + Send + Sync>>,
 }
@@ -103,6 +110,8 @@ impl VolumeState {
             let mut tree = Tree::new();
             tree.disk.has_ordered_appends = !options.is_strict;
             tree.write_back = options.has_write_back.then(WriteBack::default);
+            let counts_holes = options.counts_holes && self.guest_quota.is_none();
+            tree.set_quota(self.guest_quota.unwrap_or_default(), counts_holes);
             Box::new(tree)
         })
     }
@@ -146,6 +155,8 @@ impl Volume {
             has_mappings: false,
             has_sites: false,
             activity: Activity::default(),
+            guest_quota: None,
+            overflow: Arc::default(),
             kernel_memory: Vec::new(),
         };
         Self(Arc::new(SharedVolume {
@@ -158,15 +169,21 @@ impl Volume {
         }))
     }
 
-    /// Creates a volume that no fault reaches, for temporary files.
+    /// Creates a volume that no fault reaches, for temporary files. It has a quota of the same size, and is mounted at `/`.
     pub fn scratch(&self) -> Self {
-        let sync_us = self.lock().sync_us;
-        Self::new(VolumeOptions {
+        let state = self.lock();
+        let scratch = Self::new(VolumeOptions {
             keeps_text: false,
-            sync_us,
+            sync_us: state.sync_us,
             has_write_back: false,
             ..self.0.options
-        })
+        });
+
+        scratch.lock().overflow = state.overflow.clone();
+        if let Some(quota) = state.guest_quota {
+            scratch.set_quota(quota.max_stored_bytes, "");
+        }
+        scratch
     }
 
     /// Returns the node's one value of a type, which survives a kill and is lost in a power failure.

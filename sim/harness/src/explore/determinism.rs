@@ -3,7 +3,7 @@
 use crate::{
     check::violation::Violation,
     events::log::{detail_this_thread, first_difference},
-    run::{Verdict, property::HasProperties},
+    run::{CONFIGURATION, Verdict, property::HasProperties},
 };
 
 /// The property that is violated if two runs of one seed differ.
@@ -35,8 +35,7 @@ pub fn is_nondeterministic(violation: &Violation) -> bool {
 #[derive(Default)]
 struct Rerun {
     hash: u64,
-    /// The property that the run violated, if any.
-    property: Option<&'static str>,
+    violation: Option<Violation>,
     text: Option<String>,
 }
 
@@ -54,14 +53,23 @@ pub(crate) fn recheck<S: HasProperties>(
         let essentials = || {
             detail_this_thread();
             let verdict = rerun(keep_text);
-            let property = verdict.violation.map(|violation| violation.property);
-            Rerun { hash: verdict.hash, property, text: verdict.text }
+            Rerun { hash: verdict.hash, violation: verdict.violation, text: verdict.text }
         };
         std::thread::scope(|scope| scope.spawn(essentials).join()).unwrap_or_default()
     };
 
+    // A run without a verdict need not repeat: the host decides at which instant a program exceeds its memory.
+    let is_error = |violation: &Violation| violation.property == CONFIGURATION;
+    if violation.as_ref().is_some_and(is_error) {
+        return violation;
+    }
+    let Rerun { hash: second_hash, violation: second_violation, .. } = fresh(false);
+    if second_violation.as_ref().is_some_and(is_error) {
+        return second_violation;
+    }
+
     // Comparing hashes is cheap, and settles nearly every case.
-    let Rerun { hash: second_hash, property: second_property, .. } = fresh(false);
+    let second_property = second_violation.map(|violation| violation.property);
     let first_property = violation.as_ref().map(|violation| violation.property);
     if (second_hash, second_property) == (hash, first_property) {
         return violation;

@@ -11,6 +11,7 @@ use super::{
     task::{RequestWording, Task, Vocabulary},
     watchdog::{Progress, run_callback},
 };
+pub(crate) use crate::run::CONFIGURATION;
 use crate::{
     check::{
         known_failure::KnownFailure,
@@ -31,9 +32,6 @@ use crate::{
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
 };
-
-/// The property of a failure that is a mistake in the options or an unusable file, and not a finding.
-pub(crate) const CONFIGURATION: &str = "configuration";
 
 /// The name of the goal that compares the replicas.
 pub(crate) const REPLICAS_AGREE: &str = "the replicas agree";

@@ -156,6 +156,8 @@ pub(crate) struct RunLink {
     pub(crate) failed_restarts: RefCell<BTreeMap<NodeId, String>>,
     /// What each node leaves unchecked if the run ends now.
     pub(crate) final_gaps: RefCell<BTreeMap<NodeId, String>>,
+    /// The first limit of the simulation that has made a call of a program fail.
+    pub(crate) reached_limit: RefCell<Option<String>>,
     /// Whether the run waits for its nodes to become ready.
     pub(crate) is_starting: Cell<bool>,
     pub(crate) phase: Cell<Phase>,

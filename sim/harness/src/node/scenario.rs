@@ -292,6 +292,10 @@ impl Setup for Cluster {
         self.ordered_disks && self.revision > 1
     }
 
+    fn counts_holes(&self) -> bool {
+        self.revision < 3
+    }
+
     fn has_strict_disks(&self) -> bool {
         !self.ordered_disks
     }

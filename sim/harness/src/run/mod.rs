@@ -46,6 +46,8 @@ use crate::{
 
 /// The property that is violated if a converged cluster does not serve requests.
 pub const LIVENESS: &str = "liveness";
+/// The property of a failure that is not a finding: a mistake in the options, an unusable file, or a limit of the simulation.
+pub(crate) const CONFIGURATION: &str = "configuration";
 /// The property that is violated if a node's step, messages or timers exceed a limit.
 pub(crate) const RUNAWAY: &str = "runaway";
 /// The property that is violated if a program exits. The first clause of its message ends with the code or the signal, and

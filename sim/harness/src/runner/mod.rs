@@ -430,6 +430,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     }
 
     let failed_restarts = run.operator_mut().shared.link.failed_restarts.take();
+    let reached_limit = run.operator_mut().shared.link.reached_limit.take();
     let errors = run.operator_mut().shared.link.errors.take();
     let sites = std::mem::take(&mut run.world_mut().sites.passed);
     let final_gaps = run.operator_mut().shared.link.final_gaps.take();
@@ -444,6 +445,7 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
 
     explanations::explain_liveness(&mut verdict, &errors, checks);
     explanations::explain_failed_restart(&mut verdict, &failed_restarts);
+    explanations::blame_limit(&mut verdict, reached_limit);
     if keep_text {
         explanations::annotate_errors(&mut verdict, errors);
     }

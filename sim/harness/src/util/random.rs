@@ -158,15 +158,18 @@ numbers! {
     i64, u64, below_u64;
 }
 
-/// Indices are sampled from 32-bit words, so that results do not depend on the platform.
+/// Indices are sampled from 32-bit words, so that results do not depend on the platform. Only the offsets in a
+/// sparse file need wider ones.
 impl Number for usize {
     fn before(self) -> Self {
         self - 1
     }
 
     fn between(low: Self, high: Self, random: &mut Random) -> Self {
-        let narrow = |index: Self| u32::try_from(index).expect("lists are shorter than 2^32");
-        u32::between(narrow(low), narrow(high), random) as Self
+        match u32::try_from(high) {
+            Ok(high) => u32::between(low as u32, high, random) as Self,
+            Err(_) => u64::between(low as u64, high as u64, random) as Self,
+        }
     }
 }
 

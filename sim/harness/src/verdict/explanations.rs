@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    check::linearizability::Wording as _,
+    check::{linearizability::Wording as _, violation::Violation},
     events::annotation::Annotation,
     node::{adapter::Adapter, checks::Checks, context::RequestId},
     platform::topology::NodeId,
     record::history::{AUDITOR, Outcome},
-    run::{EXIT, LIVENESS, Verdict},
+    run::{CONFIGURATION, EXIT, LIVENESS, Verdict},
 };
 
 const REJECTION_ADVICE: &str = ". If the rejection is intended, see `expects_rejection`";
@@ -62,5 +62,16 @@ pub(crate) fn explain_failed_restart(
     {
         violation.what =
             format!("{}\nAlso, {cause}", violation.what.trim_end_matches(REJECTION_ADVICE));
+    }
+}
+
+/// Withdraws the verdict of a failed run in which a limit of the simulation has made a call fail, because that may be the cause.
+pub(crate) fn blame_limit(verdict: &mut Verdict<Adapter>, limit: Option<String>) {
+    if let Some(violation) = &mut verdict.violation
+        && let Some(limit) = limit
+    {
+        let what =
+            format!("{limit}. The run has then failed, perhaps for that reason: {violation}");
+        *violation = Violation::new(CONFIGURATION, what);
     }
 }

@@ -33,6 +33,7 @@ impl<S: HasInvariants> World<S> {
                 sync_us: self.setup.sync_us(),
                 is_strict: self.setup.has_strict_disks(),
                 has_write_back: self.setup.has_write_back(),
+                counts_holes: self.setup.counts_holes(),
                 keeps_text: self.log.keeps_text(),
             });
 

@@ -8,7 +8,7 @@ use std::{
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
 
-use crate::history::Options;
+use crate::{history::Options, supervision::resources::parse_size};
 
 /// Tests a cluster of unmodified programs under simulated faults, deterministically.
 ///
@@ -191,6 +191,12 @@ pub(super) struct Exec {
     /// Stop the command after this much simulated time, such as 90s or 10m [default: 1h].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) timeout: Option<Duration>,
+    /// Let its files hold this much data, such as 4GiB. Holes do not count [default: 512MiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(super) disk: Option<u64>,
+    /// Let it see and touch this much memory, such as 8GiB [default: it sees 2GiB, and may touch 4GiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(super) memory: Option<u64>,
     /// Print each system call to the standard error, as strace does.
     #[arg(long)]
     pub(super) calls: bool,

@@ -11,7 +11,7 @@ use toml::Spanned;
 
 use super::{
     error::Mistake,
-    schema::{self, ClientProgram, Command},
+    schema::{self, ClientProgram, Command, Cores, Disk, Memory},
 };
 use crate::program::Program;
 
@@ -30,6 +30,7 @@ impl Base {
             .with_readiness(program, &role.ready)
             .map_err(|message| Mistake::at(table, message))?;
 
+        program = with_resources(program, role.disk, role.memory, role.cores);
         program = role.setup.iter().fold(program, |program, step| program.setup(self.words(step)));
         program = role.after.iter().fold(program, Program::after);
         program = role.forbidden_logs.iter().fold(program, Program::forbids_log);
@@ -57,6 +58,7 @@ impl Base {
 
     pub(super) fn client(&self, client: &ClientProgram) -> Result<Program, Mistake> {
         let program = self.program(Some(&client.command), &client.environment, &client.templates);
+        let program = with_resources(program, client.disk, client.memory, client.cores);
         self.with_files(
             client.after.iter().fold(program, Program::after),
             &client.files,
@@ -165,6 +167,24 @@ impl Base {
         }
         fs::read(path)
     }
+}
+
+fn with_resources(
+    mut program: Program,
+    disk: Option<Disk>,
+    memory: Option<Memory>,
+    cores: Option<Cores>,
+) -> Program {
+    if let Some(Disk(bytes)) = disk {
+        program = program.disk(bytes);
+    }
+    if let Some(Memory(bytes)) = memory {
+        program = program.memory(bytes);
+    }
+    if let Some(Cores(count)) = cores {
+        program = program.cores(count);
+    }
+    program
 }
 
 /// Returns the path of a file's copy in a node's directory. A file from outside the base keeps only its name.

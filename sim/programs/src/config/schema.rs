@@ -8,6 +8,7 @@ use toml::Spanned;
 use crate::{
     operations::choice::{IsolationName, WorkloadName},
     program::Restart,
+    supervision::resources::{check_cores, check_disk, check_memory, parse_size},
 };
 
 #[derive(Deserialize)]
@@ -69,6 +70,9 @@ pub(super) struct Role {
     #[serde(default)]
     pub(super) allows_exit: bool,
     pub(super) breakpoints: Option<bool>,
+    pub(super) disk: Option<Disk>,
+    pub(super) memory: Option<Memory>,
+    pub(super) cores: Option<Cores>,
     pub(super) reliable: Option<bool>,
     pub(super) tolerates: Option<u32>,
     pub(super) wipes: Option<u32>,
@@ -211,6 +215,9 @@ pub(super) struct ClientProgram {
     pub(super) code: Vec<Spanned<PathBuf>>,
     #[serde(default)]
     pub(super) templates: BTreeMap<String, String>,
+    pub(super) disk: Option<Disk>,
+    pub(super) memory: Option<Memory>,
+    pub(super) cores: Option<Cores>,
 }
 
 #[derive(Default, Deserialize)]
@@ -264,6 +271,42 @@ impl<'de> Deserialize<'de> for Duration {
         let duration = text.and_then(|text| harness::arguments::parse_duration(&text));
         let expected = r#"expected a duration with its unit, such as "500ms", "4s" or "2m""#;
         duration.map(Self).ok_or_else(|| D::Error::custom(expected))
+    }
+}
+
+/// The size of a disk in bytes, from a text such as `"4GiB"`.
+#[derive(Clone, Copy)]
+pub(super) struct Disk(pub(super) u64);
+
+impl<'de> Deserialize<'de> for Disk {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        read_size(deserializer).and_then(check_disk).map(Self).map_err(D::Error::custom)
+    }
+}
+
+/// The same for a memory.
+#[derive(Clone, Copy)]
+pub(super) struct Memory(pub(super) u64);
+
+impl<'de> Deserialize<'de> for Memory {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        read_size(deserializer).and_then(check_memory).map(Self).map_err(D::Error::custom)
+    }
+}
+
+/// Reads a size. A value that is not a text gets the error of an empty one, which shows the form.
+fn read_size<'de>(deserializer: impl Deserializer<'de>) -> Result<u64, String> {
+    parse_size(&String::deserialize(deserializer).unwrap_or_default())
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Cores(pub(super) u32);
+
+impl<'de> Deserialize<'de> for Cores {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let count = u32::deserialize(deserializer)
+            .map_err(|_| D::Error::custom("expected a number of cores, such as 4"))?;
+        check_cores(count.into()).map(|_| Self(count)).map_err(D::Error::custom)
     }
 }
 

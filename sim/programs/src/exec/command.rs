@@ -117,6 +117,18 @@ impl Command {
         self
     }
 
+    /// Sets the data that its files may hold, in bytes, as [`Program::disk`](crate::Program::disk) does.
+    pub fn disk(mut self, bytes: u64) -> Self {
+        self.recipe.resources.disk_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets the memory that it sees and may touch, in bytes, as [`Program::memory`](crate::Program::memory) does.
+    pub fn memory(mut self, bytes: u64) -> Self {
+        self.recipe.resources.memory_bytes = Some(bytes);
+        self
+    }
+
     /// Keeps breakpoints out of its code, for a program that reads or copies that. Its threads then stall only after system calls.
     pub fn without_breakpoints(mut self) -> Self {
         self.recipe.refuses_breakpoints = true;

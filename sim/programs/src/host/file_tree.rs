@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, ops::Range};
 
-use harness::guest::{InodeKind, Volume};
+use harness::guest::{Inode, InodeKind, Volume};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -11,6 +11,11 @@ pub(crate) enum Content {
     /// A part of the tree's bytes, and then zeros up to the length.
     File {
         stored: Range<usize>,
+        length: u64,
+    },
+    /// Parts of the tree's bytes at some offsets, and holes up to the length.
+    SparseFile {
+        parts: Vec<(u64, Range<usize>)>,
         length: u64,
     },
     Directory,
@@ -50,10 +55,26 @@ impl FileTree {
 
     /// Stores the content of a file. A database's preallocated log is mostly zeros, which no run need copy.
     pub(crate) fn store(&mut self, bytes: &[u8]) -> Content {
+        Content::File { stored: self.store_up_to_zeros(bytes), length: bytes.len() as u64 }
+    }
+
+    fn store_up_to_zeros(&mut self, bytes: &[u8]) -> Range<usize> {
         let start = self.bytes.len();
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         self.bytes.extend_from_slice(&bytes[..used]);
-        Content::File { stored: start..start + used, length: bytes.len() as u64 }
+        start..start + used
+    }
+
+    /// Stores a file of a volume, without reading its holes.
+    fn store_sparse(&mut self, inode: &Inode) -> io::Result<Content> {
+        let mut parts = Vec::new();
+        for range in inode.stored_ranges()? {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            inode.read_at(range.start, &mut bytes)?;
+            parts.push((range.start, self.store_up_to_zeros(&bytes)));
+        }
+        parts.retain(|(_, stored)| !stored.is_empty());
+        Ok(Content::SparseFile { parts, length: inode.length()? })
     }
 
     pub(crate) fn add(&mut self, path: String, mode: u32, content: Content) {
@@ -73,11 +94,7 @@ impl FileTree {
                 let content = match &status.kind {
                     _ if *first_name != path => Content::HardLink(first_name.clone()),
                     InodeKind::File if volume.is_fifo(&status) => Content::Fifo,
-                    InodeKind::File => {
-                        let mut bytes = vec![0; status.length as usize];
-                        volume.open(&path)?.read_at(0, &mut bytes)?;
-                        tree.store(&bytes)
-                    }
+                    InodeKind::File => tree.store_sparse(&volume.open(&path)?)?,
                     InodeKind::Directory => {
                         pending.push(format!("{path}/"));
                         Content::Directory
@@ -113,6 +130,14 @@ impl FileTree {
             Content::File { stored, length } => {
                 let bytes = self.bytes.get(stored.clone()).ok_or(io::ErrorKind::InvalidData)?;
                 volume.install_inode(&path, InodeKind::File, bytes, *length)?
+            }
+            Content::SparseFile { parts, length } => {
+                let inode = volume.install_inode(&path, InodeKind::File, &[], *length)?;
+                for (at, stored) in parts {
+                    let bytes = self.bytes.get(stored.clone()).ok_or(io::ErrorKind::InvalidData)?;
+                    inode.install_at(*at, bytes)?;
+                }
+                inode
             }
             Content::Directory => empty(InodeKind::Directory)?,
             Content::Link(target) => empty(InodeKind::Symlink(target.clone()))?,

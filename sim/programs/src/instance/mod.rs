@@ -142,6 +142,10 @@ impl<S: Spec> Instance<S> {
             }
         }
 
+        if let Some(limit) = &step.reached_limit {
+            machine.reach_limit(&format!("the program of {} {limit}", self.name));
+        }
+
         for stall in &step.stalls {
             if machine.listed_stalls().is_empty() {
                 machine.record_drawn_stall(stall);

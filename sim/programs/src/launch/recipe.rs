@@ -21,6 +21,7 @@ use crate::{
     supervision::{
         CORES, Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES,
         USER, USER_PROGRAMS,
+        resources::{Resources, remedy},
     },
 };
 
@@ -71,10 +72,13 @@ pub(crate) struct Recipe {
     pub(crate) commands: Vec<CommandLine>,
     pub(crate) forbidden_logs: Vec<String>,
     pub(crate) accepts_assertions: bool,
+    pub(crate) resources: Resources,
 }
 
 impl Recipe {
     pub(crate) fn validate(&self) -> Result<(), String> {
+        self.resources.validate()?;
+
         let is_invalid = |path: &&String| {
             path.strip_suffix('/')
                 .unwrap_or(path)
@@ -121,13 +125,17 @@ impl Recipe {
 
     /// Writes the initial files to a new volume.
     pub(crate) fn install(&self, volume: &Volume, view: View<'_>) -> Result<(), String> {
+        self.limit_disk(volume);
+
         for (path, contents) in &self.files {
             let installed = match contents {
                 Contents::Bytes(bytes) => volume.install(path, bytes),
                 Contents::Directory(copy) => {
                     let directory = format!("{path}/");
                     volume.install(&directory, &[]).and_then(|()| {
-                        copy.tree.install(volume, &directory).map_err(io::Error::other)
+                        copy.tree.install(volume, &directory).map_err(|error| {
+                            io::Error::other(format!("{error}. If it does not fit, raise `disk`"))
+                        })
                     })
                 }
                 Contents::Code(target) => install_link(volume, path, target),
@@ -138,12 +146,18 @@ impl Recipe {
                     volume.install(path, text.as_bytes())
                 }
             };
-            installed.map_err(|error| format!("failed to create the file {path}: {error}"))?;
+            installed.map_err(|error| {
+                format!("failed to create the file {path}: {}", explain_disk_error(error))
+            })?;
         }
         Ok(())
     }
 
-    /// Returns a hash of its arguments, its environment, its files and its other commands.
+    pub(crate) fn limit_disk(&self, volume: &Volume) {
+        volume.set_quota(self.resources.max_disk_bytes(), ROOT);
+    }
+
+    /// Returns a hash of its arguments, its environment, its files, its other commands and its resources.
     pub(crate) fn fingerprint(&self, executables: &impl Debug) -> u64 {
         let Self { arguments, environment, .. } = self;
         let mut plain = BTreeMap::new();
@@ -157,6 +171,11 @@ impl Recipe {
         }
 
         rest.extend(self.commands.iter().map(|it| format!(" {} {:?}", it.hash, it.arguments)));
+
+        // Saved scenarios have hashes without the default ones.
+        if self.resources != Resources::default() {
+            rest += &format!(" {:?}", self.resources);
+        }
         xxh3_64(format!("{executables:?} {arguments:?} {environment:?} {plain:?}{rest}").as_bytes())
     }
 
@@ -231,7 +250,8 @@ impl Recipe {
             seed,
             scheduler_seed: seed,
             min_sleep: Duration::ZERO,
-            cores: CORES,
+            cores: self.resources.cores.unwrap_or(CORES),
+            resources: self.resources,
             has_breakpoints: !self.refuses_breakpoints,
             node: view.node,
             hosts: view.hosts.to_vec(),
@@ -271,6 +291,15 @@ impl Recipe {
             BTreeSet::from_iter(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
         entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
         entries.into_iter().collect()
+    }
+}
+
+/// Adds the remedy to the error of an initial file that does not fit on the disk.
+fn explain_disk_error(error: io::Error) -> String {
+    if error.kind() == io::ErrorKind::QuotaExceeded {
+        format!("{error}. {}", remedy("disk", false))
+    } else {
+        error.to_string()
     }
 }
 

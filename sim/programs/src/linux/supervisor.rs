@@ -128,6 +128,7 @@ impl Supervisor {
             }
         };
 
+        kernel.check_overflow();
         kernel.recorder.end_step(deadline.map(Duration::from_nanos))
     }
 

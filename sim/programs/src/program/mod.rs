@@ -243,6 +243,30 @@ impl Program {
         self
     }
 
+    /// Sets the data that each node's files may hold, in bytes, from 1 MiB to 128 GiB. Default: 512 MiB.
+    ///
+    /// Holes and preallocated space do not count. The temporary directories may hold as much again. A node that exceeds it ends
+    /// the run without a verdict.
+    pub fn disk(mut self, bytes: u64) -> Self {
+        self.recipe.resources.disk_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets the memory that each node sees, and that its processes may touch, in bytes, from 16 MiB to 128 GiB. By default it
+    /// sees 2 GiB, and may touch 4 GiB.
+    ///
+    /// A node that exceeds it ends the run without a verdict.
+    pub fn memory(mut self, bytes: u64) -> Self {
+        self.recipe.resources.memory_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets the number of cores that each node sees, from 1 to 8. Default: 2. Its threads still run one at a time.
+    pub fn cores(mut self, count: u32) -> Self {
+        self.recipe.resources.cores = Some(count.into());
+        self
+    }
+
     /// Sets what follows its exit. By default that fails the run.
     pub fn restart(mut self, policy: Restart) -> Self {
         self.restart = Some(policy);

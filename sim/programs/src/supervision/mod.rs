@@ -1,6 +1,7 @@
 //! What a node and the supervisor of its processes exchange.
 
 mod fields;
+pub(crate) mod resources;
 pub(crate) mod stall;
 pub(crate) mod wait_loop;
 
@@ -15,13 +16,15 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
-use self::stall::{OrderNote, Stall};
+pub(crate) use self::resources::CORES;
+use self::{
+    resources::Resources,
+    stall::{OrderNote, Stall},
+};
 use crate::text::shell_word;
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
-/// The default number of cores of a machine.
-pub(crate) const CORES: u64 = 2;
 /// The directories that a power failure empties.
 pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 /// The maximum number of distinct gaps that one start reports.
@@ -82,8 +85,10 @@ pub(crate) struct Launch {
     pub(crate) seed: u64,
     pub(crate) scheduler_seed: u64,
     pub(crate) min_sleep: Duration,
-    /// The number of cores that it sees: a power of two, up to 8.
+    /// The number of cores that it sees, up to 8.
     pub(crate) cores: u64,
+    /// The sizes of its disk and its memory.
+    pub(crate) resources: Resources,
     /// Whether its code may get breakpoints.
     pub(crate) has_breakpoints: bool,
     pub(crate) node: NodeId,
@@ -189,6 +194,8 @@ pub(crate) struct Step {
     pub(crate) cores: Vec<Result<CoreFile, String>>,
     /// The limit that it has exceeded.
     pub(crate) failure: Option<Violation>,
+    /// The first limit that has only made one of its calls fail.
+    pub(crate) reached_limit: Option<String>,
     pub(crate) exit: Option<Exit>,
 }
 

@@ -23,6 +23,7 @@ mod protocols;
 mod races;
 mod readers;
 mod regressions;
+mod resources;
 mod runners;
 mod search;
 mod start_up;

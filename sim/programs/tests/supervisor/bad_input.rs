@@ -67,7 +67,7 @@ fn program_that_calls_without_end() {
 fn program_that_exceeds_a_limit() {
     require_support!();
     assert_fails(probe("fork_without_end"), "look for a fork without end");
-    assert_fails(probe("fill_disk"), "fills its disk");
+    assert_fails(probe("fill_disk").disk(8 << 20), "fills its disk");
     assert_fails(Program::new("sh").args(["-c", "while :; do (:); done"]), "a thousand processes");
     assert_fails(probe("fill_log"), "lower its log level");
     Test::of(probe("memory_and_descriptors")).repeats();

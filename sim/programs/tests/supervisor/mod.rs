@@ -6,6 +6,7 @@ mod coverage;
 mod crashes;
 mod disk;
 mod inotify;
+mod limits;
 mod network;
 mod nondeterminism;
 mod probe;

@@ -4,6 +4,7 @@ mod contract;
 mod faults;
 mod power;
 mod reference;
+mod sparse;
 
 use super::{Disk, File};
 use crate::util::random::Random;

@@ -140,6 +140,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         false
     }
 
+    /// Returns whether the holes in the nodes' files count as data: for the limit on that, and as places of corruption.
+    #[doc(hidden)]
+    fn counts_holes(&self) -> bool {
+        true
+    }
+
     /// Returns whether the nodes' files promise only what POSIX does, and not what ext4 adds.
     #[doc(hidden)]
     fn has_strict_disks(&self) -> bool {

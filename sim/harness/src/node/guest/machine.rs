@@ -249,6 +249,13 @@ impl Machine<'_> {
         };
     }
 
+    /// Records that a limit of the simulation has made a call fail. If the run fails, it has no verdict.
+    pub fn reach_limit(&mut self, what: &str) {
+        if let Some(link) = ProcessLink::current() {
+            link.run.reached_limit.borrow_mut().get_or_insert_with(|| one_line(what));
+        }
+    }
+
     /// Adds the guest's own actions to the determinism check, by their hash. `lines` describe them in the event log.
     pub fn record(&mut self, digest: u64, lines: Vec<String>) {
         let effects = self.effects();

@@ -83,7 +83,7 @@
 //! | Quantity | Limit |
 //! | --- | --- |
 //! | Length of a file | 256 MiB |
-//! | Bytes in all files, without the zeros after the last write of each | 512 MiB |
+//! | Data in all files, in pages of 4 KiB. What was never written does not count | 512 MiB |
 //! | Files and directories | 4,096 |
 //! | Depth of a path | 32 |
 //! | Length of a name, which must be UTF-8 | 255 bytes |

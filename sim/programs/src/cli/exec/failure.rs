@@ -107,6 +107,8 @@ impl Failure<'_> {
             env,
             read_only,
             timeout,
+            disk,
+            memory,
             calls: _,
             cores: _,
             verbose: _,
@@ -120,6 +122,8 @@ impl Failure<'_> {
         words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
         words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
         words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
+        words.extend(disk.map(|bytes| format!("--disk {bytes}")));
+        words.extend(memory.map(|bytes| format!("--memory {bytes}")));
         words.push("--".into());
         words.extend(command.iter().map(|word| shell_word(word.as_ref())));
         words.join(" ")

@@ -142,6 +142,12 @@ fn prepare(mut command: Command, arguments: &Exec) -> Result<Arc<Job>, String> {
     if let Some(limit) = arguments.timeout {
         command = command.timeout(limit);
     }
+    if let Some(bytes) = arguments.disk {
+        command = command.disk(bytes);
+    }
+    if let Some(bytes) = arguments.memory {
+        command = command.memory(bytes);
+    }
 
     let job = command.prepare()?;
     if let Some(cause) = &job.copy_failure {

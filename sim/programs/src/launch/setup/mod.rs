@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     host::file_tree::FileTree,
-    supervision::{Exit, Launch, Lookups},
+    supervision::{Exit, Launch, Lookups, resources::remedy},
 };
 
 /// The simulated time within which all steps must end. They end before any run begins, so no clock goes back.
@@ -68,6 +68,7 @@ impl Disks {
                 reads.add_file(path);
             }
         }
+        recipe.limit_disk(machine.volume());
         disk.tree.install(machine.volume(), "")?;
         Ok(disk.reports.sdk_lines.clone())
     }
@@ -147,6 +148,10 @@ fn prepare(
     }
 
     supervisor.flush_mappings();
+    if let Some(error) = volume.overflow() {
+        return Err(format!("its set-up fills its disk: {error}. {}", remedy("disk", false)));
+    }
+
     let tree = FileTree::capture(&volume)
         .map_err(|error| format!("cannot copy the disk of its set-up: {error}"))?;
     Ok(PreparedDisk::new(tree, reports, lookups.take()))
@@ -163,12 +168,14 @@ fn run_to_end(
     let catalog = Catalog::default();
     let mut sdk_bytes = 0;
     show(host.machine().uptime(), None);
+    let mut reached_limit = None;
 
     while began.elapsed() < REAL_TIME_LIMIT {
         let mut machine = host.machine();
         let step = supervisor.run(machine.uptime(), machine.now(), false);
         reports.gaps.extend(step.gaps);
         show(machine.uptime(), command.take_lines(&machine).last().map(String::as_str));
+        reached_limit = reached_limit.or(step.reached_limit);
 
         for line in step.sdk_lines {
             catalog
@@ -191,7 +198,10 @@ fn run_to_end(
         match (step.failure, command.exit()) {
             (Some(failure), _) => return Err(failure.what),
             (None, Some(Exit::Code(0))) => return Ok(()),
-            (None, Some(exit)) => return Err(exit.to_string()),
+            (None, Some(exit)) => {
+                let cause = reached_limit.map(|limit| format!(" after it {limit}"));
+                return Err(format!("{exit}{}", cause.unwrap_or_default()));
+            }
             (None, None) => {}
         }
 

@@ -7,12 +7,12 @@ use libc::{IPC_CREAT, IPC_EXCL, IPC_NOWAIT, IPC_PRIVATE, SEM_UNDO, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, IpcOwner, MAX_DATA_BYTES, SemaphoreOperation, errno_of},
+    abi::{Id, IpcOwner, MAX_COMMITTED_BYTES, SemaphoreOperation, errno_of},
     platform::SharedMemory,
 };
 
 /// The maximum numbers of segments, of sets of semaphores, and of the semaphores in a set.
-const MAX_OBJECTS: usize = 128;
+pub(crate) const MAX_OBJECTS: usize = 128;
 pub(crate) const MAX_SEMAPHORES: usize = 32_000;
 const MAX_VALUE: c_int = 32_767;
 
@@ -69,7 +69,7 @@ pub(crate) struct Segment {
 
 impl Segment {
     pub(crate) fn new(length: u64, creator: Id) -> Result<Self, Errno> {
-        if !(1..=MAX_DATA_BYTES).contains(&length) {
+        if !(1..MAX_COMMITTED_BYTES).contains(&length) {
             return Err(Errno::EINVAL);
         }
         Ok(Self {

@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use harness::{Violation, guest::RUNAWAY};
+use harness::{
+    Violation,
+    guest::{CONFIGURATION, RUNAWAY},
+};
 use libc::{WEXITSTATUS, WIFEXITED, WTERMSIG, c_int};
 use nix::{errno::Errno, sys::signal::Signal};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -24,6 +27,7 @@ use crate::{
     },
     supervision::{
         Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, SDK_FILE, Step, TraceLine,
+        resources::{NO_REMEDY, remedy},
         stall::{NoteKind, OrderNote, Stall},
     },
 };
@@ -46,6 +50,8 @@ pub(crate) struct Recorder {
     buffered_bytes: usize,
     log_bytes: usize,
     gaps: BTreeSet<String>,
+    /// The first limit that has made a call fail.
+    reached_limit: Option<String>,
     step: Step,
     /// The commands that run beside the program, by their first processes.
     commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
@@ -153,7 +159,16 @@ impl Recorder {
 
     /// Notes that the program has ended with a wait status.
     pub(crate) fn record_exit(&mut self, status: c_int) {
-        self.step.exit = Some(exit_of(status));
+        let exit = exit_of(status);
+        self.step.exit = Some(exit);
+
+        // In a cluster, the harness decides at the end of the run whether the limit matters.
+        if self.is_command
+            && exit != Exit::Code(0)
+            && let Some(limit) = &self.reached_limit
+        {
+            self.stop(CONFIGURATION, format!("{exit} after it {limit}"));
+        }
     }
 
     /// Returns where the core of a fatal signal goes, if a further one is wanted. That of the main process always is.
@@ -187,7 +202,7 @@ impl Recorder {
         capture.total_bytes += bytes.len();
         if capture.total_bytes > MAX_LOG_BYTES {
             return self.exceed(format!(
-                "has written more than {} MiB of output in one command",
+                "has written more than {} MiB of output in one command. {NO_REMEDY}",
                 MAX_LOG_BYTES >> 20
             ));
         }
@@ -226,8 +241,9 @@ impl Recorder {
         self.log_bytes += bytes.len();
         if self.log_bytes > MAX_LOG_BYTES {
             let mib = MAX_LOG_BYTES >> 20;
-            return self
-                .exceed(format!("has written more than {mib} MiB of output; lower its log level"));
+            return self.exceed(format!(
+                "has written more than {mib} MiB of output. {NO_REMEDY}; lower its log level"
+            ));
         }
 
         self.step.log.extend(bytes);
@@ -251,24 +267,48 @@ impl Recorder {
         Err(error)
     }
 
-    /// Fails the run, because the program has exceeded a limit.
-    pub(crate) fn fail(&mut self, what: impl Into<String>) {
-        self.step.failure.get_or_insert_with(|| Violation::new(RUNAWAY, what.into()));
+    /// Fails a call that would exceed a limit of the simulation. The program may cope, but a later failure is not a verdict.
+    pub(crate) fn refuse_at_limit<T>(
+        &mut self,
+        what: impl Display,
+        error: Errno,
+    ) -> Result<T, Errno> {
+        if self.reached_limit.is_none() {
+            self.reached_limit = Some(format!("was refused {what}. {NO_REMEDY}"));
+            self.step.reached_limit.clone_from(&self.reached_limit);
+        }
+        self.refuse(what, error)
     }
 
-    /// Fails the run and the current call, because that would exceed a limit.
+    fn stop(&mut self, property: &'static str, what: String) {
+        self.step.failure.get_or_insert_with(|| Violation::new(property, what));
+    }
+
+    /// Fails the run, because the program does not end its turn.
+    pub(crate) fn fail(&mut self, what: impl Into<String>) {
+        self.stop(RUNAWAY, what.into());
+    }
+
+    /// Ends the run without a verdict, and fails the current call, because that would exceed a limit of the simulation.
     pub(crate) fn exceed<T>(&mut self, what: impl Into<String>) -> Result<T, Errno> {
-        self.fail(what);
+        self.stop(CONFIGURATION, what.into());
         Err(Errno::ENOMEM)
     }
 
-    /// Converts the error of a change to a volume. One of the simulation's limits fails the run.
+    /// Ends the run without a verdict, because a volume's quota has refused a change.
+    pub(crate) fn exceed_disk(&mut self, error: impl Display) {
+        let remedy = remedy("disk", self.is_command);
+        self.stop(CONFIGURATION, format!("fills its disk: {error}. {remedy}"));
+    }
+
+    /// Converts the error of a change to a volume. One of its quota ends the run.
     pub(crate) fn check_change<T>(&mut self, result: io::Result<T>) -> Result<T, Errno> {
-        result.or_else(|error| match error.kind() {
-            ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => {
-                self.exceed(format!("fills its disk: {error}. Configure smaller files"))
+        result.map_err(|error| {
+            if error.kind() == ErrorKind::QuotaExceeded {
+                self.exceed_disk(error);
+                return Errno::EDQUOT;
             }
-            _ => Err(errno_of(error)),
+            errno_of(error)
         })
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use harness::guest::{Network, Volume};
+use harness::guest::{Network, ROOT, Volume};
 use libc::CLOCK_MONOTONIC;
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
         watches::Watches,
     },
     ipc::{IpcTable, Segment, SemaphoreSet},
-    memory::page_cache::PageCache,
+    memory::{limit::memory_limit, page_cache::PageCache},
     net::stack::NetworkStack,
     recorder::Recorder,
     threads::table::Threads,
@@ -72,6 +72,8 @@ pub(crate) struct Kernel {
     pub(crate) clock: Clock,
     /// The least length of a relative sleep, and the tick at which timeouts end, in nanoseconds.
     pub(crate) min_sleep: u64,
+    /// The memory that the machine claims to have.
+    pub(crate) memory_bytes: u64,
     pub(crate) namespace: Namespace,
     pub(crate) dentries: Dentries,
     pub(crate) watches: Watches,
@@ -95,6 +97,8 @@ impl Kernel {
 
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
+        volume.set_quota(launch.resources.max_disk_bytes(), ROOT);
+
         let remains = volume.kernel_memory::<Mutex<Option<Remains>>>();
         let earlier = remains.lock().unwrap_or_else(PoisonError::into_inner).take();
         let Remains { machine, temporary, first_id, monotonic, stopped_at } =
@@ -103,7 +107,7 @@ impl Kernel {
 
         // A core needs real processes.
         let cache = launch.prefix_cache.as_ref().filter(|_| launch.core_prefix.is_none());
-        let session = Session::new(cache);
+        let session = Session::new(cache, memory_limit(launch));
         session.set_cpu_account(launch.cpu_account.clone());
 
         let mut threads = Threads::new(launch, first_id);
@@ -112,6 +116,7 @@ impl Kernel {
         Self {
             clock: Clock::new(threads.draw_start_delay(), monotonic + downtime),
             min_sleep: launch.min_sleep.as_nanos() as u64,
+            memory_bytes: launch.resources.visible_memory_bytes(),
             threads,
             namespace: Namespace::new(volume, temporary, launch),
             dentries: Dentries::new(watches.clone()),

@@ -85,7 +85,7 @@ pub(super) fn cpuid(leaf: u32, subleaf: u32, cores: u32) -> [u32; 4] {
 
         // The levels of the topology: one thread in a core, and the cores of the package.
         (0xb, 0) => [0, 1, 0x100, 0],
-        (0xb, 1) => [cores.ilog2(), cores, 0x201, 0],
+        (0xb, 1) => [cores.next_power_of_two().ilog2(), cores, 0x201, 0],
         // XSAVE cannot be trapped, and writes the host's layout.
         (0xd, 0..64) => host(leaf, subleaf),
 

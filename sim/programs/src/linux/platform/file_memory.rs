@@ -1,6 +1,6 @@
 //! The real memory behind the mappings of one of a node's files.
 
-use std::io;
+use std::{io, ops::Range};
 
 use super::{cache::Session, processes::Handle, shared_memory::SharedMemory};
 use crate::linux::abi::errno_of;
@@ -33,6 +33,16 @@ impl FileMemory {
             let mut bytes = vec![0; length];
             real.memories[handle].read(*at, &mut bytes).map(|()| bytes).map_err(errno_of)
         })?)
+    }
+
+    /// Returns ranges outside which all bytes are zeros. The host decides how many zeros they include, so nothing that a
+    /// program sees may depend on that.
+    pub(crate) fn touched_ranges(&self) -> io::Result<Vec<Range<u64>>> {
+        let ranges = self.session.peek(self.handle, |real, handle| {
+            real.memories[handle].touched_ranges().map_err(errno_of)
+        })?;
+        self.session.charge(size_of_val(&*ranges));
+        Ok(ranges)
     }
 
     pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {

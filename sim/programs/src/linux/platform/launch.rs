@@ -4,14 +4,13 @@
 //! program. That needs no launcher, and no code between `fork` and `exec`.
 
 use std::{
-    mem::offset_of,
     os::unix::process::CommandExt as _,
     process::{Command, Stdio},
 };
 
 use harness::{Violation, guest::CONFIGURATION};
 use libc::{
-    ADDR_NO_RANDOMIZE, PR_SET_TSC, PR_TSC_SIGSEGV, RLIMIT_CORE, RLIMIT_DATA, RLIMIT_STACK,
+    ADDR_NO_RANDOMIZE, PR_SET_THP_DISABLE, PR_SET_TSC, PR_TSC_SIGSEGV, RLIMIT_CORE, RLIMIT_STACK,
     SIG_SETMASK,
 };
 use nix::{
@@ -27,7 +26,7 @@ use super::{
     seccomp::Filter,
     spin::start_ticks,
 };
-use crate::linux::abi::{MAX_DATA_BYTES, Rlimit, STACK_BYTES, SignalSet};
+use crate::linux::abi::{Rlimit, STACK_BYTES, SignalSet};
 
 /// The real descriptor of the file that a process maps. It has no higher one, and the lower ones are not used.
 pub(crate) const REAL_DESCRIPTOR: u64 = 3;
@@ -89,10 +88,8 @@ pub(super) fn confine(
 
     reset_process(thread, base).map_err(|error| {
         let message = format!(
-            "failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack \
-             and {} GiB of data",
-            STACK_BYTES >> 20,
-            MAX_DATA_BYTES >> 30
+            "failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack",
+            STACK_BYTES >> 20
         );
         Violation::new(CONFIGURATION, message)
     })
@@ -105,7 +102,8 @@ fn reset_process(thread: RealThread, base: &Registers) -> Result<(), Errno> {
         thread.call(base, Sysno::setrlimit, &[resource.into(), SCRATCH])?;
     }
 
-    limit_data(thread, base, MAX_DATA_BYTES)?;
+    // With huge pages, one touched byte would count as 2 MiB on some hosts. Those that refuse this have none.
+    let _ = thread.call(base, Sysno::prctl, &[PR_SET_THP_DISABLE as u64, 1]);
 
     // A signal that is blocked stays so across `exec`.
     thread.write(SCRATCH, SignalSet::default().as_bytes())?;
@@ -116,12 +114,4 @@ fn reset_process(thread: RealThread, base: &Registers) -> Result<(), Errno> {
     // RDTSC faults from here on, so that it can be emulated.
     thread.call(base, Sysno::prctl, &[PR_SET_TSC as u64, PR_TSC_SIGSEGV as u64])?;
     start_ticks(thread, base)
-}
-
-/// Limits the private, writable memory of a process. The hard limit stays, so that this can also raise it.
-pub(super) fn limit_data(thread: RealThread, base: &Registers, bytes: u64) -> Result<(), Errno> {
-    let arguments = [RLIMIT_DATA.into(), SCRATCH];
-    thread.call(base, Sysno::getrlimit, &arguments)?;
-    thread.write(SCRATCH + offset_of!(Rlimit, soft) as u64, bytes.as_bytes())?;
-    thread.call(base, Sysno::setrlimit, &arguments).map(drop)
 }

@@ -14,7 +14,7 @@ use super::{
         step_over, step_within,
     },
     instructions::{Emulated, emulate_instruction},
-    launch::{REAL_DESCRIPTOR, attach_to_shell, confine, limit_data},
+    launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
     loaded_program::{LoadedProgram, prepare_program},
     loop_heads,
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
@@ -469,11 +469,5 @@ impl LiveThread {
             }
         }
         Some(text)
-    }
-
-    /// Limits the private, writable memory of its process.
-    pub(super) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {
-        self.is_dirty = true;
-        limit_data(self.thread, &self.registers, bytes)
     }
 }

@@ -18,7 +18,10 @@ mod launch;
 mod live_thread;
 mod loaded_program;
 mod loop_heads;
+mod memory_usage;
+mod memory_watch;
 mod processes;
+mod protection;
 mod ptrace;
 mod seccomp;
 mod shared_memory;
@@ -38,6 +41,8 @@ pub(crate) use self::{
     launch::REAL_DESCRIPTOR,
     live_thread::{Resumption, Trap},
     loaded_program::LoadedProgram,
+    memory_watch::MemoryLimit,
+    protection::trap_write_access,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},

@@ -26,6 +26,13 @@ pub(crate) enum Exemption {
         mask: c_int,
         value: c_int,
     },
+    /// The same, if the argument `length` is also below 4 GiB.
+    IfShort {
+        argument: usize,
+        mask: c_int,
+        value: c_int,
+        length: usize,
+    },
     /// Those in which an argument has any other value.
     Unless {
         argument: usize,
@@ -59,6 +66,10 @@ fn load_argument(index: usize) -> Instruction {
     load(offset_of!(seccomp_data, args) + index * size_of::<u64>())
 }
 
+fn load_upper_half(index: usize) -> Instruction {
+    load(offset_of!(seccomp_data, args) + index * size_of::<u64>() + size_of::<u32>())
+}
+
 fn skip_if(value: u32, count: u8) -> Instruction {
     Instruction { skipped_if_true: count, ..statement(BPF_JMP | BPF_JEQ | BPF_K, value) }
 }
@@ -76,6 +87,11 @@ impl Exemption {
                 let masking = statement(BPF_ALU | BPF_AND | BPF_K, mask as u32);
                 vec![load_argument(argument), masking, skip_unless(value as u32, 1), ALLOW, TRAP]
             }
+            Self::IfShort { argument, mask, value, length } => {
+                let mut code = vec![load_upper_half(length), skip_if(0, 1), TRAP];
+                code.extend(Self::If { argument, mask, value }.decision());
+                code
+            }
             Self::Unless { argument, value } => {
                 vec![load_argument(argument), skip_if(value as u32, 1), ALLOW, TRAP]
             }
@@ -88,6 +104,15 @@ pub(crate) struct Filter(Vec<Instruction>);
 
 impl Filter {
     pub(crate) fn new(exemptions: impl Iterator<Item = (Sysno, Exemption)>) -> Self {
+        Self::build(exemptions, TRAP)
+    }
+
+    /// Creates a filter that stops only one call. Of several filters, the strictest decides.
+    pub(super) fn of_one_call(call: Sysno, exemption: Exemption) -> Self {
+        Self::build(std::iter::once((call, exemption)), ALLOW)
+    }
+
+    fn build(exemptions: impl Iterator<Item = (Sysno, Exemption)>, otherwise: Instruction) -> Self {
         // The calls of another architecture have other numbers, which the table would misread.
         let refusal = statement(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS as u32);
         let mut code = vec![load(offset_of!(seccomp_data, arch)), skip_if(X86_64, 1), refusal];
@@ -104,15 +129,20 @@ impl Filter {
             code.extend(decision);
         }
 
-        code.push(TRAP);
+        code.push(otherwise);
         Self(code)
+    }
+
+    /// Returns the argument of `seccomp`, for the address [`SCRATCH`].
+    pub(super) fn program(&self) -> Vec<u8> {
+        // A `sock_fprog` has the number of instructions and their address.
+        let header = [self.0.len() as u64, SCRATCH + size_of::<libc::sock_fprog>() as u64];
+        [header.as_bytes(), self.0.as_bytes()].concat()
     }
 
     /// Installs it. The stub stops only under a filter, so the calls are made in place.
     pub(super) fn install(&self, thread: RealThread, base: &Registers) -> Result<(), Errno> {
-        // A `sock_fprog` has the number of instructions and their address.
-        let program = [self.0.len() as u64, SCRATCH + size_of::<libc::sock_fprog>() as u64];
-        thread.write(SCRATCH, &[program.as_bytes(), self.0.as_bytes()].concat())?;
+        thread.write(SCRATCH, &self.program())?;
 
         // Without root, a filter needs `NO_NEW_PRIVS`.
         thread.call_in_place(base, Sysno::prctl, &[PR_SET_NO_NEW_PRIVS as u64, 1])?;

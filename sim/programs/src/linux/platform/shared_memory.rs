@@ -1,22 +1,52 @@
 //! Real memory that the supervisor shares with the processes that map it.
 
 use std::{
+    fs::File,
     io,
+    ops::Range,
     os::{
         fd::AsRawFd as _,
         unix::fs::{FileExt as _, MetadataExt as _},
     },
+    sync::{Arc, Weak},
 };
 
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::{
+    fs::{MemfdFlags, SeekFrom, memfd_create, seek},
+    io::Errno,
+};
 
-pub(crate) struct SharedMemory(std::fs::File);
+/// The unit in which `stat` counts a file's space.
+const BLOCK_BYTES: u64 = 512;
+
+pub(crate) struct SharedMemory(Arc<File>);
+
+/// The means to measure a memory from another thread. It does not keep that alive.
+pub(super) struct MemoryGauge(Weak<File>);
+
+impl MemoryGauge {
+    pub(super) fn is_alive(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// Returns the size of the pages that have been touched.
+    pub(super) fn bytes(&self) -> u64 {
+        let metadata = self.0.upgrade().and_then(|file| file.metadata().ok());
+        metadata.map_or(0, |metadata| metadata.blocks() * BLOCK_BYTES)
+    }
+}
+
+impl PartialEq for MemoryGauge {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+}
 
 impl SharedMemory {
     /// Creates memory that is all zeros. A page takes no space until it is written.
     pub(crate) fn new(length: u64) -> io::Result<Self> {
         // rustix makes the call itself. The packages run on a glibc that has no wrapper for it.
-        let memory = Self(memfd_create("mapped", MemfdFlags::CLOEXEC)?.into());
+        let memory = Self(Arc::new(memfd_create("mapped", MemfdFlags::CLOEXEC)?.into()));
         memory.set_length(length)?;
         Ok(memory)
     }
@@ -31,6 +61,24 @@ impl SharedMemory {
 
     pub(crate) fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.0.write_all_at(bytes, at)
+    }
+
+    /// Returns the ranges of the pages that have been touched, in ascending order. All other bytes are zeros.
+    pub(super) fn touched_ranges(&self) -> io::Result<Vec<Range<u64>>> {
+        let mut ranges = Vec::new();
+        let mut end = 0;
+        loop {
+            let start = match seek(&self.0, SeekFrom::Data(end)) {
+                Err(Errno::NXIO) => return Ok(ranges),
+                start => start?,
+            };
+            end = seek(&self.0, SeekFrom::Hole(start))?;
+            ranges.push(start..end);
+        }
+    }
+
+    pub(super) fn gauge(&self) -> MemoryGauge {
+        MemoryGauge(Arc::downgrade(&self.0))
     }
 
     pub(super) fn inode(&self) -> io::Result<u64> {

@@ -321,8 +321,4 @@ impl Tracee {
             write_core(prefix, process, &Vec::from_iter(live))
         })
     }
-
-    pub(crate) fn limit_data(&mut self, bytes: u64) -> Result<(), Errno> {
-        self.ask(bytes, |thread, bytes| thread.limit_data(*bytes))
-    }
 }

@@ -146,7 +146,7 @@ fn file_calls() -> Vec<Row> {
         partial(
             Sysno::fallocate,
             attributes::fallocate,
-            "No holes. It also reserves all before its range",
+            "It punches no holes. It also reserves all before its range",
         ),
         emulated(Sysno::fsync, durability::fsync),
         emulated(Sysno::fdatasync, durability::fsync),
@@ -241,19 +241,15 @@ fn socket_calls() -> Vec<Row> {
 fn memory_calls() -> Vec<Row> {
     const NO_SWAP: &str = "The machine has no swap";
     let mask = MAP_ANONYMOUS | MAP_SHARED | MAP_FIXED;
-    let new_private_memory = Exemption::If { argument: 3, mask, value: MAP_ANONYMOUS };
+    let new_private_memory =
+        Exemption::IfShort { argument: 3, mask, value: MAP_ANONYMOUS, length: 1 };
     let all_but_writable_code =
         Exemption::Unless { argument: 2, value: PROT_READ | PROT_WRITE | PROT_EXEC };
     let all_but_free = Exemption::Unless { argument: 2, value: MADV_FREE };
 
     vec![
         passed_through(Sysno::brk, "It concerns only the process's memory"),
-        partial(
-            Sysno::mprotect,
-            memory::mprotect,
-            "It cannot make a read-only, shared mapping of a file writable",
-        )
-        .exempt(all_but_writable_code),
+        emulated(Sysno::mprotect, memory::mprotect).exempt(all_but_writable_code),
         emulated(Sysno::mmap, memory::mmap)
             .exempt(new_private_memory)
             .shows(5, &[HEX])

@@ -113,7 +113,7 @@ CASE(fill_log) {
 }
 
 CASE(memory_and_descriptors) {
-    CHECK(mmap(NULL, 5L << 30, PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0) == MAP_FAILED);
+    CHECK(mmap(NULL, 1L << 40, PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) == MAP_FAILED);
     CHECK(dup2(0, 16383) == 16383);
     FAILS(fcntl(0, F_DUPFD, 16383), EMFILE);
 }

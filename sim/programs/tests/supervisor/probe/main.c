@@ -89,6 +89,7 @@ static int events_of(int fd, short events, int timeout) {
 #include "faults.c"
 #include "attributes.c"
 #include "tasks.c"
+#include "limits.c"
 #include "restarts.c"
 #include "file_sequences.c"
 #include "inotify.c"

@@ -23,6 +23,9 @@ use crate::{
 /// The native library that Antithesis's SDKs would prefer to their file. No node has it.
 pub(crate) const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 
+/// The size of the parts in which a file of the host is copied.
+const COPY_BYTES: usize = 256 << 10;
+
 /// The directories and the files that the supervisor makes up.
 const DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
 const SETTINGS: [&str; 12] = [
@@ -329,10 +332,12 @@ impl Namespace {
                 volume.open(&copy)?
             }
             S_IFREG => {
-                // The length comes first, so that a file beyond the volume's limit is not read.
+                // It is copied in parts, so that the volume's limit stops a huge file.
                 let inode = volume.create(&copy, InodeKind::File)?;
-                inode.set_len(status.length)?;
-                inode.write_at(0, &self.host.open(path)?.read(0, status.length as usize)?)?;
+                let original = self.host.open(path)?;
+                for at in (0..status.length).step_by(COPY_BYTES) {
+                    inode.write_at(at, &original.read(at, COPY_BYTES)?)?;
+                }
                 inode
             }
             _ => volume.create(

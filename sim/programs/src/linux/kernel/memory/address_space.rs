@@ -11,7 +11,7 @@ use crate::linux::{
         clock::{Clock, Reading},
         fs::namespace::FileKey,
     },
-    platform::{LoadedProgram, MappingSource, Tracee},
+    platform::{LoadedProgram, MappingSource, Tracee, trap_write_access},
 };
 
 /// The place of the lists that the supervisor builds for `execve`.
@@ -63,7 +63,8 @@ impl SharedRange {
 pub(crate) struct AddressSpace {
     program: LoadedProgram,
     shared: Vec<SharedRange>,
-    shadow_bytes: u64,
+    /// Whether it has the filter that traps `mprotect`, which a fork and a new program keep.
+    traps_write_access: bool,
     list_bytes: u64,
     /// The file of the host that is open in the process for `mmap`.
     open_host_file: Option<String>,
@@ -84,7 +85,6 @@ impl AddressSpace {
     pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
         self.program = program;
         self.shared.clear();
-        self.shadow_bytes = 0;
         self.published = None;
     }
 
@@ -99,14 +99,13 @@ impl AddressSpace {
         address
     }
 
-    pub(crate) fn has_shadow_memory(&self) -> bool {
-        self.shadow_bytes > 0
-    }
-
-    /// Notes a sanitizer's shadow memory, and returns the size of all that.
-    pub(crate) fn add_shadow_memory(&mut self, length: u64) -> u64 {
-        self.shadow_bytes = self.shadow_bytes.saturating_add(length);
-        self.shadow_bytes
+    /// Makes the process stop whenever it makes memory writable.
+    pub(crate) fn trap_write_access(&mut self, tracee: &mut Tracee) -> Result<(), Errno> {
+        if !self.traps_write_access {
+            trap_write_access(tracee)?;
+            self.traps_write_access = true;
+        }
+        Ok(())
     }
 
     /// Notes that some addresses map this shared memory from now on, or none.

@@ -9,14 +9,17 @@ use harness::{Random, guest::Inode};
 use nix::errno::Errno;
 
 use super::address_space::Backing;
-use crate::linux::{
-    abi::{PAGE_BYTES, SECOND_NS, errno_of},
-    kernel::{
-        clock::Clock,
-        fs::namespace::{FileKey, Mount, OwnFile},
-        recorder::Recorder,
+use crate::{
+    linux::{
+        abi::{PAGE_BYTES, SECOND_NS},
+        kernel::{
+            clock::Clock,
+            fs::namespace::{FileKey, Mount, OwnFile},
+            recorder::Recorder,
+        },
+        platform::{FileMemory, Session},
     },
-    platform::{FileMemory, Session},
+    supervision::resources::NO_REMEDY,
 };
 
 /// The maximum number of a node's files that are mapped.
@@ -33,45 +36,71 @@ struct MappedFile {
     is_writable: bool,
 }
 
+/// Returns the bytes that are in any of some ranges, as ascending ranges of at most [`CHUNK_BYTES`].
+fn chunks(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.sort_by_key(|range| range.start);
+
+    let mut chunks: Vec<Range<u64>> = Vec::new();
+    for Range { start, end } in ranges {
+        let start = start.max(chunks.last().map_or(0, |last| last.end));
+        let starts = (start..end).step_by(CHUNK_BYTES);
+        chunks.extend(starts.map(|at| at..end.min(at + CHUNK_BYTES as u64)));
+    }
+    chunks
+}
+
+fn read_chunk(inode: &Inode, chunk: &Range<u64>) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; (chunk.end - chunk.start) as usize];
+    let count = inode.read_at(chunk.start, &mut bytes)?;
+    bytes.truncate(count);
+    Ok(bytes)
+}
+
 impl MappedFile {
     fn new(inode: &Inode, session: &Session) -> io::Result<Self> {
-        let length = inode.length()?;
-        let memory = FileMemory::new(session, length)?;
+        let memory = FileMemory::new(session, inode.length()?)?;
 
         // Chunks of zeros stay holes, which take no real memory.
         let zeros = vec![0; CHUNK_BYTES];
-        let mut chunk = zeros.clone();
-        for at in (0..length).step_by(CHUNK_BYTES) {
-            let count = inode.read_at(at, &mut chunk)?;
-            if chunk[..count] != zeros[..count] {
-                memory.write(at, &chunk[..count])?;
+        for chunk in chunks(inode.stored_ranges()?) {
+            let bytes = read_chunk(inode, &chunk)?;
+            if !zeros.starts_with(&bytes) {
+                memory.write(chunk.start, &bytes)?;
             }
         }
         Ok(Self { memory, inode: inode.clone(), is_writable: false })
     }
 
+    fn allow_writes(&mut self) {
+        self.inode.volume().expect_mapped_writes();
+        self.is_writable = true;
+    }
+
     /// Writes the pages in which the memory differs from the inode. A program's stores cause no trap, so only a
-    /// comparison finds them.
+    /// comparison finds them. It skips the holes that both have.
     fn write_changed_pages(&self) -> io::Result<()> {
         if !self.is_writable {
             return Ok(());
         }
 
-        let mut stored = vec![0; CHUNK_BYTES];
-        let mut present = vec![0; CHUNK_BYTES];
-        for start in (0..self.inode.length()?).step_by(CHUNK_BYTES) {
-            let count = self.inode.read_at(start, &mut stored)?;
-            self.memory.read(start, &mut present[..count])?;
+        for chunk in chunks([self.memory.touched_ranges()?, self.inode.stored_ranges()?].concat()) {
+            let stored = read_chunk(&self.inode, &chunk)?;
+            let mut present = vec![0; stored.len()];
+            self.memory.read(chunk.start, &mut present)?;
 
             let page = PAGE_BYTES as usize;
-            let pages = present[..count].chunks(page).zip(stored[..count].chunks(page));
-            for (at, (new, old)) in (start..).step_by(page).zip(pages) {
+            let pages = present.chunks(page).zip(stored.chunks(page));
+            for (at, (new, old)) in (chunk.start..).step_by(page).zip(pages) {
                 if new != old {
                     self.inode.write_mapped(at, new)?;
                 }
             }
         }
         Ok(())
+    }
+
+    fn has_name(&self) -> bool {
+        self.inode.status().is_ok_and(|status| status.links > 0)
     }
 }
 
@@ -170,9 +199,12 @@ impl PageCache {
         }
     }
 
+    /// Flushes the files that may outlive the program. A temporary one without a name, such as a memfd, does not.
     pub(crate) fn flush_all(&self) {
-        for key in self.mapped.keys() {
-            self.flush(*key);
+        for (key, mapped) in &self.mapped {
+            if key.mount == Mount::Data || mapped.has_name() {
+                self.flush(*key);
+            }
         }
     }
 
@@ -184,37 +216,49 @@ impl PageCache {
     pub(crate) fn map(
         &mut self,
         file: &OwnFile,
-        writes: bool,
-
         recorder: &mut Recorder,
     ) -> Result<&FileMemory, Errno> {
         if !self.mapped.contains_key(&file.key) {
+            let path = || file.absolute().unwrap_or_else(|_| "a file without a name".into());
             if self.mapped.len() >= MAX_MAPPED_FILES {
-                return recorder
-                    .exceed(format!("has mapped more than {MAX_MAPPED_FILES} of its files"));
+                let what = format!("maps {} and {MAX_MAPPED_FILES} more of its files", path());
+                return recorder.exceed(format!("{what}. {NO_REMEDY}"));
             }
-            self.mapped
-                .insert(file.key, MappedFile::new(&file.inode, &self.session).map_err(errno_of)?);
-        }
 
-        let mapped = self.mapped.get_mut(&file.key).expect("the file is mapped");
-        if writes {
-            file.inode.volume().expect_mapped_writes();
-            mapped.is_writable = true;
+            // Only the host can make this fail, and its errors must not reach the program.
+            let mapped = MappedFile::new(&file.inode, &self.session).or_else(|error| {
+                let what = format!("cannot map {}, because of the host: {error}", path());
+                recorder.exceed(format!(
+                    "{what}. Each mapped file needs one of the descriptors that `ulimit -n` allows"
+                ))
+            })?;
+            self.mapped.insert(file.key, mapped);
         }
-        Ok(&mapped.memory)
+        Ok(&self.mapped[&file.key].memory)
+    }
+
+    /// Notes that a shared mapping may change a file from now on.
+    pub(crate) fn allow_writes(&mut self, key: FileKey) {
+        if let Some(mapped) = self.mapped.get_mut(&key) {
+            mapped.allow_writes();
+        }
+    }
+
+    pub(crate) fn allows_writes(&self, key: FileKey) -> bool {
+        self.mapped.get(&key).is_some_and(|mapped| mapped.is_writable)
     }
 
     /// Drops the copies that are not needed, given the files that have a descriptor and those with a shared mapping.
     pub(crate) fn evict(&mut self, open: &[FileKey], shared: &[Backing]) {
         // Only its mappings can reach a file without a name or a descriptor, and they keep the memory.
-        self.mapped.retain(|key, mapped| {
-            open.contains(key) || mapped.inode.status().is_ok_and(|status| status.links > 0)
-        });
+        self.mapped.retain(|key, mapped| open.contains(key) || mapped.has_name());
 
         if self.mapped.len() >= MAX_MAPPED_FILES {
-            self.flush_all();
-            self.mapped.retain(|key, _| shared.contains(&Backing::File(*key)));
+            let is_unmapped = |key: &FileKey| !shared.contains(&Backing::File(*key));
+            for (_, mapped) in self.mapped.extract_if(.., |key, _| is_unmapped(key)) {
+                // A full disk loses the pages, as in any flush.
+                let _ = mapped.write_changed_pages();
+            }
         }
     }
 }

@@ -51,9 +51,10 @@ impl Kernel {
         match process.descriptors.insert(descriptor, least) {
             Some(fd) if process.limits.allows_descriptor(fd) => Ok(fd),
             Some(fd) => process.descriptors.remove(fd).and(Err(Errno::EMFILE)),
-            None => self
-                .recorder
-                .refuse(format_args!("more than {MAX_DESCRIPTORS} descriptors"), Errno::EMFILE),
+            None => self.refuse_at_limit(
+                format_args!("more than {MAX_DESCRIPTORS} descriptors"),
+                Errno::EMFILE,
+            ),
         }
     }
 

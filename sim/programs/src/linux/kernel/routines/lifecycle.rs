@@ -4,7 +4,7 @@ use libc::{SI_KERNEL, SIGKILL, SIGSEGV, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, MAX_DATA_BYTES, PathPtr, SignalInfo, UserPtr},
+    abi::{Id, PathPtr, SignalInfo, UserPtr},
     kernel::{state::Kernel, threads::process::Process},
     platform::{Cause, Delivery, FatalSignal},
 };
@@ -25,9 +25,6 @@ impl Kernel {
         thread.robust_list = UserPtr::NULL;
         thread.attributes.name_after(path);
         thread.attributes.keeps_capabilities = false;
-        if process.memory.has_shadow_memory() {
-            thread.tracee.limit_data(MAX_DATA_BYTES)?;
-        }
 
         thread.tracee.write(program.random_bytes.address(), &self.entropy.bytes(16))?;
         if !program.traps_cpuid {

@@ -7,6 +7,7 @@ mod execution;
 mod explanations;
 pub(crate) mod inodes;
 mod lifecycle;
+mod limits;
 pub(crate) mod paths;
 mod preemption;
 mod process_files;

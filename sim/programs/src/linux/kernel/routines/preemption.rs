@@ -48,8 +48,7 @@ impl Kernel {
             return false;
         }
         if thread.stretch.preemptions >= MAX_PREEMPTIONS {
-            thread.stretch.is_computation = true;
-            self.threads.known_loops.note_computation(head);
+            self.threads.note_computation(head);
             return false;
         }
 

@@ -8,7 +8,7 @@ use crate::{
     linux::{
         abi::{
             Fd, Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES,
-            MAX_INOTIFY_WATCHES, MEMORY_BYTES, SECOND_NS, USER_ID,
+            MAX_INOTIFY_WATCHES, SECOND_NS, USER_ID,
         },
         kernel::{
             file::device::Device,
@@ -67,8 +67,8 @@ fn uuid(bytes: &[u8]) -> String {
 }
 
 /// Returns the files that are the same for every node.
-fn fixed_file(path: &str, cores: u64) -> Option<SystemFile> {
-    let memory_kib = MEMORY_BYTES >> 10;
+fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
+    let memory_kib = memory_bytes >> 10;
     let free_kib = memory_kib / 2;
     let for_each_core = |line: fn(u64) -> String| (0..cores).map(line).collect::<String>();
 
@@ -172,7 +172,7 @@ impl Kernel {
             "/proc/uptime" => {
                 text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
             }
-            _ => fixed_file(path, self.threads.cores()).or_else(|| {
+            _ => fixed_file(path, self.threads.cores(), self.memory_bytes).or_else(|| {
                 if let Some(name) = within(path, USER_PROGRAMS) {
                     return self.namespace.host().find_program(name).map(SystemFile::Link);
                 }

@@ -133,7 +133,7 @@ impl Unix {
             let kib = MAX_CHUNK_BYTES >> 10;
             return context
                 .recorder
-                .refuse(format_args!("a datagram of {kib} KiB or more"), Errno::EMSGSIZE);
+                .refuse_at_limit(format_args!("a datagram of {kib} KiB or more"), Errno::EMSGSIZE);
         }
         self.check_error()?;
         self.check_open()?;
@@ -353,7 +353,9 @@ impl Transport for Unix {
             let descriptions = envelope.passed.iter().map(|it| it.clone() as Rc<dyn Any>);
             passed = context.network.unix.pass(descriptions.collect());
             if passed.is_none() {
-                return context.recorder.refuse("more descriptors in flight", Errno::ETOOMANYREFS);
+                return context
+                    .recorder
+                    .refuse_at_limit("more descriptors in flight", Errno::ETOOMANYREFS);
             }
         }
 

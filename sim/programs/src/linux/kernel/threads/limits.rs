@@ -1,13 +1,13 @@
 //! The limits on the resources of a process.
 
 use libc::{
-    RLIM_INFINITY, RLIMIT_CORE, RLIMIT_DATA, RLIMIT_NICE, RLIMIT_NOFILE, RLIMIT_NPROC,
-    RLIMIT_RTPRIO, RLIMIT_SIGPENDING, RLIMIT_STACK,
+    RLIM_INFINITY, RLIMIT_CORE, RLIMIT_NICE, RLIMIT_NOFILE, RLIMIT_NPROC, RLIMIT_RTPRIO,
+    RLIMIT_SIGPENDING, RLIMIT_STACK,
 };
 use nix::errno::Errno;
 
 use crate::linux::abi::{
-    Fd, MAX_DATA_BYTES, MAX_DESCRIPTORS, MAX_PENDING_SIGNALS, MAX_THREADS, Rlimit, STACK_BYTES,
+    Fd, MAX_DESCRIPTORS, MAX_PENDING_SIGNALS, MAX_THREADS, Rlimit, STACK_BYTES,
 };
 
 const RESOURCES: usize = 16;
@@ -18,7 +18,6 @@ pub(crate) struct Limits([Rlimit; RESOURCES]);
 pub(crate) fn default_limit(resource: u32) -> u64 {
     match resource {
         RLIMIT_STACK => STACK_BYTES,
-        RLIMIT_DATA => MAX_DATA_BYTES,
         RLIMIT_NOFILE => MAX_DESCRIPTORS as u64,
         RLIMIT_NPROC => MAX_THREADS as u64,
         RLIMIT_SIGPENDING => MAX_PENDING_SIGNALS as u64,

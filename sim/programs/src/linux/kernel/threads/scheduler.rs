@@ -20,7 +20,6 @@ use super::{
     stalls::passes::EndedCall,
     table::Threads,
     thread::{FutexKey, Progress, State, Thread, Wait, YIELDED},
-    wait_loops::Stretch,
 };
 use crate::{
     linux::{
@@ -127,9 +126,11 @@ impl Threads {
     /// Notes that the current thread has stopped at a call. The attempt is a turn of its own, so another thread may run
     /// first.
     pub(crate) fn begin_call(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        let call = self.thread().tracee.call();
+        let stretch = self.known_loops.stretch_after(call);
         let thread = self.thread();
         thread.state = State::Calling;
-        thread.stretch = Stretch::after(thread.tracee.call());
+        thread.stretch = stretch;
         thread.position.calls += 1;
         thread.position.has_run = false;
         self.count_trap(clock, recorder);
@@ -231,6 +232,13 @@ impl Threads {
     /// Adds the current thread's loop to those of the run, and returns whether this attempt must end.
     pub(crate) fn learn_loop(&self, head: LoopHead, keeps_past: bool) -> bool {
         self.known_loops.learn(head, &self.threads[&self.current].stretch, keeps_past)
+    }
+
+    /// Lets the current thread run on in the loop with this head, which has turned out to compute.
+    pub(crate) fn note_computation(&mut self, head: u64) {
+        let thread = self.threads.get_mut(&self.current).expect("the thread exists");
+        thread.stretch.is_computation = true;
+        self.known_loops.note_computation(head, &thread.stretch);
     }
 
     /// Parks the current thread, which spins. Returns how often that has happened since its last call.

@@ -16,6 +16,8 @@ const ROUNDS: u32 = 32;
 #[derive(Default)]
 pub(crate) struct Stretch {
     after: CallSite,
+    /// The number of the node's turns before it.
+    earlier_turns: u64,
     /// The rounds of known loops.
     rounds: u32,
     /// The number of its preemptions, and of the times that it has been stopped for computing.
@@ -26,11 +28,6 @@ pub(crate) struct Stretch {
 }
 
 impl Stretch {
-    pub(super) fn after(call: Call) -> Self {
-        let after = CallSite { instruction: call.instruction, stack: call.stack % PAGE_BYTES };
-        Self { after, ..Self::default() }
-    }
-
     /// Counts a round, and returns whether a preemption is due.
     pub(crate) fn count_round(&mut self) -> bool {
         self.rounds += 1;
@@ -53,6 +50,12 @@ impl KnownLoops {
         Ok(Self { of_run: of_run.clone(), loops, ..Self::default() })
     }
 
+    /// Returns the stretch that follows a call.
+    pub(super) fn stretch_after(&self, call: Call) -> Stretch {
+        let after = CallSite { instruction: call.instruction, stack: call.stack % PAGE_BYTES };
+        Stretch { after, earlier_turns: self.turns, ..Stretch::default() }
+    }
+
     pub(crate) fn count_turn(&mut self) {
         self.turns += 1;
     }
@@ -67,10 +70,17 @@ impl KnownLoops {
         self.loops.iter().filter(applies).map(|known| known.head).collect()
     }
 
-    /// Notes that preemptions have not ended a loop.
-    pub(crate) fn note_computation(&mut self, address: u64) {
-        self.has_met_computation = true;
-        self.loops.retain(|known| known.head.address != address || known.head.is_pause());
+    /// Notes that preemptions have not ended the loop of a stretch, and stops counting its rounds.
+    pub(super) fn note_computation(&mut self, address: u64, stretch: &Stretch) {
+        let is_spent = |known: &mut WaitLoop| {
+            known.head.address == address && known.after == Some(stretch.after)
+        };
+
+        // A loop that a command has learned in an earlier stretch may have been a wait there.
+        for spent in self.loops.extract_if(.., is_spent) {
+            self.has_met_computation |=
+                spent.first_turn == 0 || spent.first_turn > stretch.earlier_turns;
+        }
     }
 
     /// Adds a loop to those of the run, and returns whether this attempt must end. `keeps_past` is whether the next must repeat it so far.

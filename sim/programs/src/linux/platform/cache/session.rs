@@ -20,7 +20,11 @@ use super::{
     snapshot::Snapshot,
     tape::{Chunk, Entry, Position, Tape},
 };
-use crate::linux::platform::processes::{Handle, Processes};
+use crate::linux::platform::{
+    memory_watch::{MemoryLimit, MemoryWatch},
+    processes::{Handle, Processes},
+    shared_memory::SharedMemory,
+};
 
 /// The size from which a chunk ends. It has about 200 system calls.
 const CHUNK_BYTES: usize = 48 << 10;
@@ -146,9 +150,9 @@ impl Drop for Head {
     }
 }
 
-#[derive(Default)]
 struct State {
     real: Processes,
+    memory_watch: MemoryWatch,
     head: Option<Head>,
     last_handle: Handle,
     cpu_account: Option<CpuAccount>,
@@ -158,6 +162,7 @@ struct State {
 
 impl Drop for State {
     fn drop(&mut self) {
+        self.memory_watch.clear();
         self.real.kill_all();
         self.charge_cpu_time();
     }
@@ -170,6 +175,13 @@ impl State {
         request: impl Hash,
         perform: impl FnOnce(&mut Processes) -> T,
     ) -> T {
+        // Processes that their limit has killed give wrong answers, which must reach neither the kernel nor the tape.
+        let perform = |real: &mut Processes| {
+            let answer = self.memory_watch.guard(real, perform);
+            self.memory_watch.check();
+            answer
+        };
+
         let Some(head) = &mut self.head else { return perform(&mut self.real) };
         request.hash(&mut head.requests);
         head.requests.bytes += OVERHEAD_BYTES + size_of::<T>();
@@ -207,16 +219,26 @@ impl State {
 pub(crate) struct Session(Rc<RefCell<State>>);
 
 impl Session {
-    pub(crate) fn new(cache: Option<&PrefixCache>) -> Self {
+    pub(crate) fn new(cache: Option<&PrefixCache>, memory_limit: MemoryLimit) -> Self {
         let head = cache.map(|cache| Head {
             tape: cache.contents(),
             requests: RequestHasher::default(),
             playback: Some(Playback::default()),
             recording: Chunk::default(),
         });
-        let mut state = State::default();
-        state.head = head;
-        Self(Rc::new(RefCell::new(state)))
+        Self(Rc::new(RefCell::new(State {
+            real: Processes::default(),
+            memory_watch: MemoryWatch::new(memory_limit),
+            head,
+            last_handle: 0,
+            cpu_account: None,
+            charged: Duration::ZERO,
+        })))
+    }
+
+    /// Counts a System V segment for the limit on its memory.
+    pub(crate) fn watch_segment(&self, memory: &SharedMemory) {
+        self.0.borrow().memory_watch.add_segment(memory);
     }
 
     /// Sets where the CPU time of its processes goes from now on.
@@ -250,7 +272,16 @@ impl Session {
         answer
     }
 
-    /// Makes a request that has no effect, and fills `bytes`.
+    /// Makes a request that has no effect. Real processes that catch up need not repeat it.
+    pub(in crate::linux::platform) fn peek<A: Hash, T: Answer>(
+        &self,
+        arguments: A,
+        operation: fn(&Processes, &A) -> T,
+    ) -> T {
+        self.0.borrow_mut().answer((operation, &arguments), |real| operation(real, &arguments))
+    }
+
+    /// Like [`peek`](Self::peek), for a request that fills `bytes`.
     pub(in crate::linux::platform) fn read<A: Hash>(
         &self,
         arguments: A,
@@ -279,7 +310,10 @@ impl Session {
             (operation, &arguments).hash(&mut head.requests);
         }
 
-        let Some(backlog) = state.backlog() else { return operation(&mut state.real, &arguments) };
+        let Some(backlog) = state.backlog() else {
+            let State { real, memory_watch, .. } = &mut *state;
+            return memory_watch.guard(real, |real| operation(real, &arguments));
+        };
         backlog.push(Deferred::Request(Box::new(move |real| {
             operation(real, &arguments);
             true
@@ -359,11 +393,16 @@ mod tests {
     /// Its answer differs each time that it is really performed.
     static COUNT: fn(&mut Processes, &char) -> u32 = |_, _| PERFORMED.replace(PERFORMED.get() + 1);
 
+    fn session_of(cache: &PrefixCache) -> Session {
+        let limit = MemoryLimit { bytes: u64::MAX, subject: String::new(), remedy: String::new() };
+        Session::new(Some(cache), limit)
+    }
+
     #[test]
     fn session_goes_on_from_the_checkpoint_of_another() {
         let cache = PrefixCache::default();
         let answers = ['b', 'b', 'c'].map(|last| {
-            let session = Session::new(Some(&cache));
+            let session = session_of(&cache);
             let first = session.ask('a', COUNT);
             session.checkpoint();
             [first, session.ask(last, COUNT)]
@@ -374,8 +413,8 @@ mod tests {
     #[test]
     fn answer_that_differs_while_catching_up_ends_the_run() {
         let cache = PrefixCache::default();
-        Session::new(Some(&cache)).ask('a', COUNT);
-        let session = Session::new(Some(&cache));
+        session_of(&cache).ask('a', COUNT);
+        let session = session_of(&cache);
         session.ask('a', COUNT);
 
         let error = catch_unwind(AssertUnwindSafe(|| session.ask('b', COUNT))).unwrap_err();

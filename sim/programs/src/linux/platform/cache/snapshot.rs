@@ -1,6 +1,6 @@
 //! The state of a node's processes: a [template](Template) of each, and all that a fork drops or shares.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io};
 
 use libc::{
     CLONE_FILES, CLONE_FS, CLONE_SIGHAND, CLONE_THREAD, CLONE_VM, MAP_FIXED, MAP_SHARED, O_RDONLY,
@@ -21,7 +21,7 @@ use crate::linux::platform::{
     spin::start_ticks,
 };
 
-/// The maximum size of the mapped files, which each restoration copies.
+/// The maximum size of the touched pages of the mapped files, which each restoration copies.
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// The size that a process counts for beside its pages. It also bounds the number of templates.
 const PROCESS_BYTES: usize = 2 << 20;
@@ -169,17 +169,43 @@ impl SavedProcess {
     }
 }
 
+/// The memory behind a mapped file, without its holes.
+struct SavedMemory {
+    length: u64,
+    /// The bytes at some offsets.
+    parts: Vec<(u64, Vec<u8>)>,
+}
+
+impl SavedMemory {
+    fn save(memory: &SharedMemory) -> io::Result<Self> {
+        let mut parts = Vec::new();
+        for range in memory.touched_ranges()? {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            memory.read(range.start, &mut bytes)?;
+            parts.push((range.start, bytes));
+        }
+        Ok(Self { length: memory.length()?, parts })
+    }
+
+    fn restore(&self) -> io::Result<SharedMemory> {
+        let memory = SharedMemory::new(self.length)?;
+        for (at, bytes) in &self.parts {
+            memory.write(*at, bytes)?;
+        }
+        Ok(memory)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Snapshot {
     processes: Vec<SavedProcess>,
-    memories: BTreeMap<Handle, Vec<u8>>,
+    memories: BTreeMap<Handle, SavedMemory>,
 }
 
 impl Snapshot {
     /// Returns `None` for processes that a fork cannot capture. They stay as they are.
     pub(super) fn take(real: &Processes) -> Option<Self> {
-        let file_bytes =
-            real.memories.values().map(|memory| memory.length().ok()).sum::<Option<u64>>()?;
+        let file_bytes: u64 = real.memories.values().map(|memory| memory.gauge().bytes()).sum();
         if !real.borrowers.is_empty() || file_bytes > MAX_FILE_BYTES {
             return None;
         }
@@ -187,9 +213,7 @@ impl Snapshot {
         let mut snapshot = Self::default();
         let mut inodes = BTreeMap::new();
         for (handle, memory) in &real.memories {
-            let mut bytes = vec![0; memory.length().ok()? as usize];
-            memory.read(0, &mut bytes).ok()?;
-            snapshot.memories.insert(*handle, bytes);
+            snapshot.memories.insert(*handle, SavedMemory::save(memory).ok()?);
             inodes.insert(memory.inode().ok()?, *handle);
         }
 
@@ -202,10 +226,8 @@ impl Snapshot {
 
     pub(super) fn restore(&self) -> Option<Processes> {
         let mut real = Processes::default();
-        for (handle, bytes) in &self.memories {
-            let memory = SharedMemory::new(0).ok()?;
-            memory.write(0, bytes).ok()?;
-            real.memories.insert(*handle, memory);
+        for (handle, memory) in &self.memories {
+            real.memories.insert(*handle, memory.restore().ok()?);
         }
 
         for process in &self.processes {
@@ -218,6 +240,7 @@ impl Snapshot {
     pub(super) fn bytes(&self) -> usize {
         let processes =
             self.processes.iter().map(|process| PROCESS_BYTES + process.layout.private_bytes);
-        processes.chain(self.memories.values().map(|bytes| 2 * bytes.len())).sum()
+        let parts = self.memories.values().flat_map(|memory| &memory.parts);
+        processes.chain(parts.map(|(_, bytes)| 2 * bytes.len())).sum()
     }
 }

@@ -7,12 +7,12 @@ use zerocopy::{FromZeros as _, IntoBytes as _};
 
 use super::{mappings::Mapping, notes::NOTE_ALIGNMENT};
 use crate::linux::{
-    abi::{ElfHeader, MAX_DATA_BYTES, PAGE_BYTES, SegmentHeader, padded},
+    abi::{ElfHeader, PAGE_BYTES, SegmentHeader, padded},
     platform::ptrace::RealThread,
 };
 
 /// The maximum memory in a core, with its holes. It allows as much shared memory as private.
-const MAX_BYTES: u64 = 2 * MAX_DATA_BYTES;
+const MAX_BYTES: u64 = 8 << 30;
 /// The header counts segments in 16 bits, and reserves the highest count. The notes take one.
 const MAX_MAPPINGS: usize = u16::MAX as usize - 2;
 /// The magic number, 64 bits, little-endian, version 1.

@@ -30,7 +30,7 @@ pub(crate) fn inotify_init1(kernel: &mut Kernel, flags: OFlag) -> Outcome {
     }
 
     let Some(instance) = kernel.watches.add_instance() else {
-        return kernel.recorder.refuse(
+        return kernel.recorder.refuse_at_limit(
             format_args!("more than {MAX_INOTIFY_INSTANCES} instances of inotify"),
             Errno::EMFILE,
         );
@@ -58,7 +58,7 @@ pub(crate) fn inotify_add_watch(
     let target = find_target(kernel, path, mask)?;
 
     match instance()?.watch(target, mask) {
-        Err(Errno::ENOSPC) => kernel.recorder.refuse(
+        Err(Errno::ENOSPC) => kernel.recorder.refuse_at_limit(
             format_args!("more than {MAX_INOTIFY_WATCHES} watches of inotify"),
             Errno::ENOSPC,
         ),

@@ -13,7 +13,7 @@ use crate::linux::{
         Timespec, UserPtr, Variadic,
     },
     kernel::{
-        ipc::{MAX_SEMAPHORES, Segment, Semaphore, SemaphoreSet},
+        ipc::{MAX_OBJECTS, MAX_SEMAPHORES, Segment, Semaphore, SemaphoreSet},
         memory::address_space::{Backing, SharedAddress},
         routines::call::{OK, Outcome, value},
         state::Kernel,
@@ -33,7 +33,8 @@ fn purge_segments(kernel: &mut Kernel) {
 /// Reports a full table, which is smaller than that of Linux.
 fn check_space(kernel: &mut Kernel, id: Result<c_int, Errno>) -> Result<c_int, Errno> {
     if id == Err(Errno::ENOSPC) {
-        return kernel.recorder.refuse("a further System V object", Errno::ENOSPC);
+        let what = format_args!("more than {MAX_OBJECTS} System V objects of one kind");
+        return kernel.refuse_at_limit(what, Errno::ENOSPC);
     }
     id
 }
@@ -52,6 +53,8 @@ pub(crate) fn shmget(kernel: &mut Kernel, key: c_int, length: u64, flags: c_int)
 pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_int) -> Outcome {
     purge_segments(kernel);
     let Segment { ref memory, length, .. } = *kernel.machine.segments.get(id)?;
+    kernel.session.watch_segment(memory);
+
     let is_writable = flags & SHM_RDONLY == 0;
     let (thread, process) = kernel.threads.thread_and_process();
     process

@@ -7,27 +7,30 @@ use nix::errno::Errno;
 use syscalls::Sysno;
 
 use super::durability::sync_files;
-use crate::linux::{
-    abi::{Fd, MAX_DATA_BYTES, MapFlags, MsFlags, PAGE_BYTES, ProtFlags, UserPtr},
-    kernel::{
-        file::{description::Description, device::Device, regular::HostFile},
-        fs::namespace::OwnFile,
-        memory::address_space::{Backing, SharedAddress},
-        routines::call::{OK, Outcome, Reply, value},
-        state::Kernel,
+use crate::{
+    linux::{
+        abi::{Fd, MAX_COMMITTED_BYTES, MapFlags, MsFlags, PAGE_BYTES, ProtFlags, UserPtr},
+        kernel::{
+            file::{description::Description, device::Device, regular::HostFile},
+            fs::namespace::OwnFile,
+            memory::address_space::{Backing, SharedAddress},
+            routines::call::{OK, Outcome, Reply, value},
+            state::Kernel,
+        },
+        platform::{MappingSource, REAL_DESCRIPTOR},
     },
-    platform::{MappingSource, REAL_DESCRIPTOR},
+    supervision::resources::{MAX_SIZE_BYTES, format_size},
 };
 
-/// The least size of a sanitizer's shadow memory, of which a program touches little.
-const MIN_SHADOW_BYTES: u64 = 1 << 40;
+/// The length from which the filter traps every mapping. A host might refuse to promise that much memory.
+const MIN_LONG_BYTES: u64 = 4 << 30;
 
 /// Returns the addresses of the pages from `start` on that hold `length` bytes.
 fn pages(start: u64, length: u64) -> Range<u64> {
     start..start.saturating_add(length.div_ceil(PAGE_BYTES).saturating_mul(PAGE_BYTES))
 }
 
-/// Handles every mapping that is not private and anonymous, or that may replace another.
+/// Handles every mapping that is not private and anonymous, that is long, or that may replace another.
 pub(crate) fn mmap(
     kernel: &mut Kernel,
     hint: UserPtr,
@@ -42,26 +45,27 @@ pub(crate) fn mmap(
     flags -= MapFlags::MAP_LOCKED | MapFlags::MAP_POPULATE;
 
     let backing = if let Some(description) = mapped_description(kernel, flags, fd)? {
-        open_for_mapping(kernel, &description, is_shared && needs_writes(access, &description))?;
+        open_for_mapping(kernel, &description, is_shared, access)?;
         is_unchanged = fd.0 as u64 == REAL_DESCRIPTOR;
         description.own_file().map(|file| Backing::File(file.key))
-    } else if is_shared && length > MAX_DATA_BYTES || flags.contains(MapFlags::MAP_HUGETLB) {
-        return Err(Errno::ENOMEM);
     } else {
+        check_anonymous(kernel, length, access, flags)?;
         flags |= MapFlags::MAP_ANONYMOUS;
         is_shared.then(|| Backing::Anonymous(kernel.next_number()))
     };
 
+    // The machine overcommits, whatever memory the host has.
+    if length >= MIN_LONG_BYTES {
+        flags |= MapFlags::MAP_NORESERVE;
+        is_unchanged = false;
+    }
+
     if flags.contains(MapFlags::MAP_FIXED) {
         release_code(kernel, hint, length);
     }
-    let (thread, process) = kernel.threads.thread_and_process();
+    let process = kernel.threads.process();
     if access.contains(ProtFlags::PROT_EXEC) {
         process.breakpoints.borrow_mut().expect_code();
-    }
-    if length >= MIN_SHADOW_BYTES && access.contains(ProtFlags::PROT_WRITE) && !is_shared {
-        let shadow_bytes = process.memory.add_shadow_memory(length);
-        thread.tracee.limit_data(MAX_DATA_BYTES.saturating_add(shadow_bytes))?;
     }
 
     // The dynamic loader makes most mappings, and needs no further stop for them.
@@ -72,27 +76,54 @@ pub(crate) fn mmap(
     map_real_descriptor(kernel, hint, length, access, flags, offset, backing.filter(|_| is_shared))
 }
 
+/// Refuses the anonymous memory that a common Linux does. An absurd length must fail at once, and not when it is touched.
+fn check_anonymous(
+    kernel: &mut Kernel,
+    length: u64,
+    access: ProtFlags,
+    flags: MapFlags,
+) -> Result<(), Errno> {
+    if flags.contains(MapFlags::MAP_HUGETLB) {
+        return Err(Errno::ENOMEM);
+    }
+
+    let needs_pages =
+        access.contains(ProtFlags::PROT_WRITE) || flags.contains(MapFlags::MAP_SHARED);
+    if needs_pages && !flags.contains(MapFlags::MAP_NORESERVE) && length >= MAX_COMMITTED_BYTES {
+        let what = format!("{} or more of memory at once", format_size(MAX_COMMITTED_BYTES));
+        return kernel.recorder.refuse(what, Errno::ENOMEM);
+    }
+    Ok(())
+}
+
 /// Removes the breakpoints of the modules whose mappings are about to change.
 fn release_code(kernel: &mut Kernel, start: UserPtr, length: u64) {
     let (thread, process) = kernel.threads.thread_and_process();
     process.breakpoints.borrow_mut().release(&thread.tracee, &pages(start.address(), length));
 }
 
-/// Handles only memory that becomes both writable and executable. The program may change or copy its code there.
+/// Handles memory that becomes both writable and executable. In a process with a shared mapping that may become writable, it
+/// handles all memory that does.
 pub(crate) fn mprotect(
     kernel: &mut Kernel,
     start: UserPtr,
     length: u64,
-    _access: ProtFlags,
+    access: ProtFlags,
 ) -> Outcome {
     let (thread, process) = kernel.threads.thread_and_process();
-    process.breakpoints.borrow_mut().abandon(&thread.tracee, pages(start.address(), length));
-    Ok(Reply::Pass)
-}
+    let addresses = pages(start.address(), length);
 
-/// Returns whether a shared mapping may change its file. One without any access is meant for a later `mprotect`.
-fn needs_writes(access: ProtFlags, description: &Description) -> bool {
-    access.contains(ProtFlags::PROT_WRITE) || access.is_empty() && description.is_writable()
+    // The program may change or copy its code there.
+    if access.contains(ProtFlags::PROT_EXEC) {
+        process.breakpoints.borrow_mut().abandon(&thread.tracee, addresses.clone());
+    }
+
+    for range in process.memory.shared_within(addresses) {
+        if let Backing::File(key) = range.backing() {
+            kernel.page_cache.allow_writes(key);
+        }
+    }
+    Ok(Reply::Pass)
 }
 
 /// Makes a real mapping, and notes the shared memory behind it. An anonymous one ignores the descriptor.
@@ -164,27 +195,38 @@ fn mapped_description(
 fn open_for_mapping(
     kernel: &mut Kernel,
     description: &Description,
-    is_writable: bool,
+    is_shared: bool,
+    access: ProtFlags,
 ) -> Result<(), Errno> {
-    if !description.is_readable() || is_writable && !description.is_writable() {
+    let may_write = is_shared && description.is_writable();
+    let writes = is_shared && access.contains(ProtFlags::PROT_WRITE);
+    if !description.is_readable() || writes && !may_write {
         return Err(Errno::EACCES);
     }
 
     let Kernel { threads, page_cache, recorder, .. } = kernel;
-    let host_file = description.downcast::<HostFile>();
-    let source = if let Some(file) = &host_file {
-        file.mapping_source()
-    } else {
-        let file = description.downcast::<OwnFile>().ok_or(Errno::ENODEV)?.clone();
-        if page_cache.mapped_file(file.key).is_none() {
-            page_cache.evict(&threads.open_files(), &threads.backings());
-        }
-        let memory = page_cache.map(&file, is_writable, recorder)?;
-        MappingSource::File { memory, is_writable }
-    };
+    if let Some(file) = description.downcast::<HostFile>() {
+        let (thread, process) = threads.thread_and_process();
+        return process.memory.open_for_mapping(&mut thread.tracee, &file.mapping_source());
+    }
 
+    let file = description.downcast::<OwnFile>().ok_or(Errno::ENODEV)?.clone();
+    if page_cache.mapped_file(file.key).is_none() {
+        page_cache.evict(&threads.open_files(), &threads.backings());
+    }
     let (thread, process) = threads.thread_and_process();
-    process.memory.open_for_mapping(&mut thread.tracee, &source)
+    let memory = page_cache.map(&file, recorder)?;
+    let source = MappingSource::File { memory, is_writable: may_write };
+    process.memory.open_for_mapping(&mut thread.tracee, &source)?;
+
+    // A writable file costs a comparison at each fsync, and many databases only read through their mappings. So a file becomes
+    // writable at the `mprotect`. A mapping without any access is meant for one.
+    if writes || may_write && access.is_empty() {
+        page_cache.allow_writes(file.key);
+    } else if may_write && !page_cache.allows_writes(file.key) {
+        process.memory.trap_write_access(&mut thread.tracee)?;
+    }
+    Ok(())
 }
 
 /// Handles only `MADV_FREE`. Its pages would keep their contents until the real machine needs memory.
@@ -220,6 +262,6 @@ pub(crate) fn mincore(
     length: u64,
     result: UserPtr,
 ) -> Outcome {
-    let pages = length.min(MAX_DATA_BYTES).div_ceil(PAGE_BYTES);
+    let pages = length.min(MAX_SIZE_BYTES).div_ceil(PAGE_BYTES);
     kernel.store_array(result, &vec![1; pages as usize])
 }

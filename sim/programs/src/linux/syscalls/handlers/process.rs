@@ -46,7 +46,7 @@ pub(crate) fn clone(
         store_next_pidfd(kernel, id_in_parent.cast())?;
     }
     if !kernel.threads.has_capacity(flags) {
-        return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads; look for a fork without end"));
+        return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads. No key raises this limit of the simulation; look for a fork without end"));
     }
 
     if !flags.contains(CloneFlags::THREAD)

@@ -4,7 +4,7 @@ use libc::{CLOCK_BOOTTIME, RLIMIT_NOFILE, RLIMIT_STACK};
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
-    abi::{Id, MEMORY_BYTES, Rlimit, SECOND_NS, STACK_BYTES, Sysinfo, UserPtr, Utsname, padded},
+    abi::{Id, Rlimit, SECOND_NS, STACK_BYTES, Sysinfo, UserPtr, Utsname, padded},
     kernel::{
         routines::call::{Outcome, value},
         state::Kernel,
@@ -23,8 +23,8 @@ pub(crate) fn getrandom(kernel: &mut Kernel, buffer: UserPtr, length: usize) -> 
 pub(crate) fn sysinfo(kernel: &mut Kernel, result: UserPtr<Sysinfo>) -> Outcome {
     let info = Sysinfo {
         uptime_seconds: kernel.clock.read(CLOCK_BOOTTIME) / SECOND_NS,
-        memory: MEMORY_BYTES,
-        free_memory: MEMORY_BYTES / 2,
+        memory: kernel.memory_bytes,
+        free_memory: kernel.memory_bytes / 2,
         processes: kernel.threads.processes().count() as u16,
         unit_bytes: 1,
         ..Sysinfo::new_zeroed()

@@ -96,9 +96,10 @@ pub(crate) fn timer_create(
 ) -> Outcome {
     check_timer_clock(kernel, clock)?;
     let timers = &kernel.threads.process().timers;
-    let id = (0..MAX_PENDING_SIGNALS as c_int)
-        .find(|id| !timers.contains_key(id))
-        .ok_or(Errno::EAGAIN)?;
+    let Some(id) = (0..MAX_PENDING_SIGNALS as c_int).find(|id| !timers.contains_key(id)) else {
+        let what = format_args!("more than {MAX_PENDING_SIGNALS} timers");
+        return kernel.refuse_at_limit(what, Errno::EAGAIN);
+    };
 
     let default =
         SignalEvent { value: id as u64, number: SIGALRM, notification: SIGEV_SIGNAL, thread: 0 };
