@@ -14,6 +14,7 @@ mod libraries;
 mod misuse;
 mod model;
 mod net;
+mod outages;
 mod platform;
 #[cfg(feature = "libraries")]
 mod raft;

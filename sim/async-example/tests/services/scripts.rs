@@ -25,7 +25,7 @@ async fn echo() -> HostResult {
     }
 }
 
-fn with_echo<F: Future<Output = HostResult> + 'static>(script: fn(Control) -> F) -> Sim<Roles> {
+pub fn with_echo<F: Future<Output = HostResult> + 'static>(script: fn(Control) -> F) -> Sim<Roles> {
     Sim::cluster().host("server", echo).script("client", script).seeds(10)
 }
 

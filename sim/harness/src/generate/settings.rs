@@ -19,6 +19,7 @@ use crate::{
     },
     node::{
         checks::Checks,
+        role::Purpose,
         scenario::{Call, Cluster, Plan, Scenario},
     },
     platform::topology::RoleSize,
@@ -28,6 +29,10 @@ use crate::{
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
 /// records.
 pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
+
+/// The share of the runs in which streams fail after a short silence. Few outages outlast the timeout of Linux, so only these
+/// runs test what a system does when a connection times out.
+const SHORT_TIMEOUT_SHARE: f64 = 0.125;
 
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
@@ -45,6 +50,8 @@ pub(crate) struct Settings {
     pub(crate) drift_ppm: u32,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
+    /// Whether all runs have the short timeout of streams, or none, if the test has chosen.
+    pub(crate) short_stream_timeout: Option<bool>,
     pub(crate) strict_disks: bool,
     /// Whether the runs have no fault at all.
     pub(crate) is_fault_free: bool,
@@ -69,6 +76,7 @@ impl Default for Settings {
             drift_ppm: 0,
             ordered_links: false,
             keepalive: true,
+            short_stream_timeout: None,
             strict_disks: true,
             is_fault_free: false,
             clock_jumps: false,
@@ -120,6 +128,7 @@ impl Settings {
     /// Adds the settings that all runs share.
     pub(super) fn with_platform(&self, mut plan: Plan) -> Plan {
         plan.cluster.without_keepalive = !self.keepalive;
+        plan.cluster.short_stream_timeout = self.has_short_stream_timeout(&plan);
 
         if self.drift_ppm > 0 {
             let mut random = Random::new(plan.seed, "drift");
@@ -144,6 +153,19 @@ impl Settings {
         add_warm_up(&mut plan, self.warm_up_ms);
         fit_to_roles(&mut plan);
         plan
+    }
+
+    /// Returns whether a run has the short timeout, which breaks streams as a reset does.
+    fn has_short_stream_timeout(&self, plan: &Plan) -> bool {
+        let checks = &plan.cluster.checks;
+        self.short_stream_timeout.unwrap_or_else(|| {
+            // A script may wait for a stream to fail, and its limit is shorter than the timeouts of Linux.
+            checks.has_role_for(Purpose::Script)
+                || self.allows(FaultType::StreamReset)
+                    && checks.may_get(FaultType::StreamReset)
+                    && !self.is_fault_free
+                    && Random::new(plan.seed, "stream timeout").random_bool(SHORT_TIMEOUT_SHARE)
+        })
     }
 
     /// Returns whether a type of fault is on.

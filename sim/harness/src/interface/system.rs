@@ -139,6 +139,20 @@ pub trait System: Sized + 'static {
         None
     }
 
+    /// Returns whether a node has a kernel that goes on while its process is paused. Such a system has a wake timer.
+    #[doc(hidden)]
+    fn has_live_kernel(node: &Self::Node) -> bool {
+        let _ = node;
+        false
+    }
+
+    /// Returns whether a message is a packet of TCP or UDP, which a kernel takes.
+    #[doc(hidden)]
+    fn is_packet(message: &Self::Message) -> bool {
+        let _ = message;
+        false
+    }
+
     /// Summarizes a message, if it is a segment of a stream.
     #[doc(hidden)]
     fn summarize_segment(message: &Self::Message) -> Option<SegmentSummary> {

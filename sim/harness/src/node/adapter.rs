@@ -29,6 +29,7 @@ use crate::{
     platform::{
         kernel::{Clocks, Platform, Signal},
         limits::Hashed,
+        tcp::packet::Portable,
         topology::NodeId,
     },
     record::{history::Outcome, tally::Tally},
@@ -299,6 +300,7 @@ impl System for Adapter {
         context.platform = Platform {
             revision: setup.revision,
             has_keepalive: !setup.without_keepalive,
+            has_short_timeout: setup.short_stream_timeout,
             started: Duration::from_micros(started_us),
         };
 
@@ -387,6 +389,14 @@ impl System for Adapter {
         Some(Timer::Wake)
     }
 
+    fn has_live_kernel(host: &Host) -> bool {
+        host.context().has_live_kernel && !host.is_counterexample
+    }
+
+    fn is_packet(Hashed(message): &Self::Message) -> bool {
+        matches!(message.packet(), Some(Portable::Segment(_) | Portable::Udp(_)))
+    }
+
     fn summarize_segment(Hashed(message): &Self::Message) -> Option<SegmentSummary> {
         message.summarize()
     }
@@ -442,6 +452,10 @@ impl Shrinkable for Adapter {
         let steady_disks = [min, max].map(|us| Cluster { sync_us: (us, us), ..setup.clone() });
         let perfect_clocks = Cluster { clocks: Vec::new(), ..setup.clone() };
 
+        let long_timeout = setup
+            .short_stream_timeout
+            .then(|| Cluster { short_stream_timeout: false, ..setup.clone() });
+
         let fewer_fault_points = (0..setup.fault_points.len()).map(|index| {
             let mut cluster = setup.clone();
             cluster.fault_points.remove(index);
@@ -453,6 +467,7 @@ impl Shrinkable for Adapter {
             .chain(fewer_fault_points)
             .chain(steady_disks)
             .chain([perfect_clocks])
+            .chain(long_timeout)
             .collect()
     }
 }

@@ -122,6 +122,8 @@ pub(crate) struct Context {
     /// The seed of an async service, which differs for each process of a run.
     pub(crate) process_seed: u64,
     pub(crate) platform: Platform,
+    /// Whether its kernel has sockets to serve during a pause, as of the last step.
+    pub(crate) has_live_kernel: bool,
     /// The node's files. A model has none.
     pub(crate) volume: Option<Volume>,
     /// Whether the node collects its effects by itself, and passes on only those that precede a crash point.
@@ -178,6 +180,7 @@ impl Context {
             seed: 0,
             process_seed: 0,
             platform: Platform::default(),
+            has_live_kernel: false,
             volume: None,
             defers_effects: false,
             is_rehearsal: false,

@@ -122,6 +122,9 @@ pub(crate) struct Cluster {
     /// Whether idle streams send no probes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) without_keepalive: bool,
+    /// Whether streams fail after 10 s without a response, as behind a middlebox that drops them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) short_stream_timeout: bool,
     /// Whether files survive a power failure as on ext4, and not only as POSIX promises.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordered_disks: bool,
@@ -209,6 +212,7 @@ impl Cluster {
             warm_up_ms: 0,
             revision: REVISION,
             without_keepalive: false,
+            short_stream_timeout: false,
             ordered_disks: false,
             settled_disks: false,
             thorough_reads: false,

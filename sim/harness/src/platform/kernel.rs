@@ -11,20 +11,37 @@ use std::{any::Any, time::Duration};
 ///
 /// Up to revision 1, a disk that behaves as ext4 does makes nothing durable by itself: neither after some time, nor before
 /// a rename.
-pub(crate) const REVISION: u32 = 2;
+///
+/// Up to revision 2, a stream retransmits without backoff and fails after 10 s of silence, and a pause stops the kernel too.
+/// The holes in the files of a Rust node count as data: toward the limit of its disk, and as places of corruption.
+pub(crate) const REVISION: u32 = 3;
 
 /// The settings of the platform on which a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Platform {
     pub(crate) revision: u32,
     pub(crate) has_keepalive: bool,
+    /// Whether streams fail after 10 s without a response, as behind a middlebox that drops them.
+    pub(crate) has_short_timeout: bool,
     /// The time of the run at which the process starts.
     pub(crate) started: Duration,
 }
 
+impl Platform {
+    /// Returns whether streams have the timers of Linux, which also run while their process is paused.
+    pub(crate) fn has_linux_timers(self) -> bool {
+        self.revision > 2
+    }
+}
+
 impl Default for Platform {
     fn default() -> Self {
-        Self { revision: REVISION, has_keepalive: true, started: Duration::ZERO }
+        Self {
+            revision: REVISION,
+            has_keepalive: true,
+            has_short_timeout: false,
+            started: Duration::ZERO,
+        }
     }
 }
 

@@ -154,6 +154,13 @@ impl<N: Node> Sim<N> {
         self
     }
 
+    /// Sets whether streams retransmit every 200 ms and fail after 10 s without a response. Otherwise they back off for 15 minutes,
+    /// as on Linux. Default: `true` in a test with a script, and in any other for one run in eight.
+    pub fn short_stream_timeout(mut self, enabled: bool) -> Self {
+        self.inner.settings.short_stream_timeout = Some(enabled);
+        self
+    }
+
     /// Sets whether the network loses messages at random. Partitions drop them regardless. Default: `true`.
     pub fn message_loss(mut self, enabled: bool) -> Self {
         self.inner.settings.message_loss = enabled;

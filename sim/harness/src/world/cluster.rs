@@ -229,6 +229,7 @@ impl<S: HasInvariants> World<S> {
         self.network.heal();
         self.network.bounds_latency = self.setup.bounds_healed_latency();
         self.stale = None;
+        self.heal_kernels();
 
         for volume in self.hosts.nodes().filter_map(|node| self.volume(node)) {
             volume.heal();
@@ -299,7 +300,7 @@ impl<S: HasInvariants> World<S> {
         }
     }
 
-    /// Delivers an event to its node, or adds it to the backlog if the node is paused.
+    /// Delivers an event to its node, which may be paused or down.
     pub(super) fn dispatch(&mut self, due: QueuedEvent<S>) {
         let node = match &due {
             QueuedEvent::Arrive { to, .. } | QueuedEvent::Ask { to, .. } => *to,
@@ -326,12 +327,10 @@ impl<S: HasInvariants> World<S> {
             return;
         };
 
-        // A paused process loses nothing. It receives its backlog, in order, when it resumes.
         let starts = host.starts;
         let is_running = host.node.is_some();
         if is_running && host.paused > 0 {
-            host.backlog.push(due);
-            return;
+            return self.dispatch_to_paused(node, due);
         }
 
         self.deliver(due, starts, is_running);
@@ -339,7 +338,7 @@ impl<S: HasInvariants> World<S> {
 
     /// Delivers an event to a host whose current incarnation is `starts`.
     #[inline]
-    fn deliver(&mut self, due: QueuedEvent<S>, starts: u32, is_running: bool) {
+    pub(super) fn deliver(&mut self, due: QueuedEvent<S>, starts: u32, is_running: bool) {
         match due {
             // Even the end of a node that is down must count the reset, or its connection would stay cut.
             QueuedEvent::Disconnected { node, peer, resets } => {

@@ -22,6 +22,7 @@ pub(crate) mod invariant;
 mod journals;
 pub mod network;
 mod own_disk;
+mod pause;
 mod planned;
 mod power;
 mod queue;

@@ -1,4 +1,4 @@
-//! Node lifecycle: starts, crashes, pauses and clock jumps.
+//! Node lifecycle: starts, crashes and clock jumps.
 
 use crate::{
     events::{annotation::Annotation, log::Event, trace::StepCause},
@@ -10,7 +10,6 @@ use crate::{
         host::{CrashPoint, Host},
         invariant::{HasInvariants, Invariant as _},
         own_disk::CrashKind,
-        step::Cause,
     },
 };
 
@@ -224,24 +223,6 @@ impl<S: HasInvariants> World<S> {
         let Some(host) = self.host(id) else { return };
         host.down = host.down.saturating_sub(1);
         self.start(id);
-    }
-
-    /// Adds or removes one fault that keeps a node paused.
-    pub(crate) fn pause(&mut self, id: u32, on: bool) {
-        let at = self.at;
-        if on && self.host(id).is_some_and(|host| host.paused == 0) {
-            // Deliver the ticks that are due so far. The node gets none during the pause.
-            self.run_step(id, Cause::Ticks);
-        }
-
-        let Some(host) = self.host(id) else { return };
-        host.paused = if on { host.paused + 1 } else { host.paused.saturating_sub(1) };
-        if host.paused == 0 {
-            host.last_tick_at = at;
-            for due in std::mem::take(&mut host.backlog) {
-                self.dispatch(due);
-            }
-        }
     }
 
     /// Steps a node's wall clock.

@@ -8,7 +8,7 @@ use super::{
     abi::{Fd, OFlag, PathPtr, UserPtr},
     kernel::{
         file::{device::Device, pipe::Pipe, standard_stream::StandardStream},
-        fs::namespace::Anchor,
+        fs::dentries::Anchor,
         routines::paths::LastLink,
         state::Kernel,
     },

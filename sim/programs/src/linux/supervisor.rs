@@ -97,7 +97,7 @@ impl Supervisor {
         let quantum_end = uptime.as_nanos() as u64 + QUANTUM_NS;
 
         // The network may have changed any socket.
-        kernel.network.distribute();
+        kernel.network.distribute(&mut kernel.recorder);
         kernel.threads.notify();
 
         let deadline = loop {

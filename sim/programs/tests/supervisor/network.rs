@@ -47,6 +47,7 @@ cases!(
     reuseport_spreads_connections,
     full_backlog_delays_a_client,
     buffers_widen_the_window,
+    user_timeout_ends_a_blocked_writer,
     heavy_traffic,
     options_are_checked,
     credentials_name_the_peer,

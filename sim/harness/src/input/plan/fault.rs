@@ -161,6 +161,10 @@ pub(crate) struct Conditions {
     /// The number of graceful stops so far, and whether one of them was an upgrade.
     pub(crate) stop_requests: u32,
     pub(crate) is_upgraded: bool,
+    /// Whether the process is paused, so that only its kernel takes this step.
+    pub(crate) is_paused: bool,
+    /// Whether the run has healed.
+    pub(crate) is_healed: bool,
 }
 
 impl From<FaultKind> for PlannedKind {

@@ -94,8 +94,12 @@ impl Stack {
             process_crash: _,
             stop_requests: _,
             is_upgraded: _,
+            is_paused,
+            is_healed,
         } = context.conditions;
         table.is_fragmenting = fragmentation > 0;
+        table.is_paused = is_paused;
+        table.is_healed = is_healed;
         table.advance(now, wakers);
 
         while let Some(segment) = self.loopback.receive(now) {
@@ -121,6 +125,7 @@ impl Stack {
         if let Some(next) = deadline.into_iter().chain(due).min() {
             self.timers.wake_by(next, context);
         }
+        context.has_live_kernel = self.network.0.lock().has_live_kernel();
         Ok(packets)
     }
 
@@ -165,9 +170,18 @@ fn fail<T>(violation: Violation) -> T {
 }
 
 impl<G: Guest> Hosted<G> {
-    /// Takes one step: delivers a message, runs the guest, and sends its replies and packets.
+    /// Takes one step: delivers a message, runs the guest unless it is paused, and sends the packets.
     fn handle(&mut self, message: Option<(NodeId, Payload<(), ()>)>, io: &mut Io<Self>) {
         self.stack.receive(message, &io.context);
+        let deadline = if io.context.conditions.is_paused { None } else { self.run_guest(io) };
+
+        for (to, packet) in self.stack.transmit(deadline, &mut io.context).unwrap_or_else(fail) {
+            io.send(to, packet);
+        }
+    }
+
+    /// Runs the guest, sends its replies, and returns the uptime by which it must run again.
+    fn run_guest(&mut self, io: &mut Io<Self>) -> Option<Duration> {
         let machine = &mut Machine { context: &mut io.context, network: &self.stack.network };
         let deadline = self.guest.run(machine).unwrap_or_else(fail);
 
@@ -177,9 +191,7 @@ impl<G: Guest> Hosted<G> {
                 None => io.reject(id),
             }
         }
-        for (to, packet) in self.stack.transmit(deadline, &mut io.context).unwrap_or_else(fail) {
-            io.send(to, packet);
-        }
+        deadline
     }
 
     fn signal(&mut self, signal: Signal, io: &mut Io<Self>) {

@@ -1,6 +1,8 @@
 //! A service on its own runtime, which turns the events of a node into tasks.
 
-use std::{any::Any, cell::Cell, panic::resume_unwind, pin::Pin, rc::Rc, time::Duration};
+use std::{
+    any::Any, cell::Cell, panic::resume_unwind, pin::Pin, rc::Rc, task::Waker, time::Duration,
+};
 
 use derive_where::derive_where;
 use rustc_hash::FxHashSet;
@@ -89,6 +91,8 @@ struct Dispatcher<S: Service> {
     served: ServedCalls,
     /// An answer from another type of service, until the step that delivers it.
     imported_answer: Option<(Id, Box<dyn Any + Send>)>,
+    /// The tasks whose sockets have become ready during a pause. They wake when the process resumes.
+    deferred_wakers: Vec<Waker>,
 }
 
 /// The calls that have been served, with their callers.
@@ -114,6 +118,7 @@ impl<S: Service> Instance<S> {
                 service: Rc::default(),
                 served: ServedCalls::default(),
                 imported_answer: None,
+                deferred_wakers: Vec::new(),
             },
             timers: TimerLengths::default(),
             observed_uptime: Cell::default(),
@@ -166,9 +171,19 @@ impl<S: Service> Instance<S> {
             thread_stalls: _,
             stop_requests: _,
             is_upgraded: _,
+            is_paused,
+            is_healed,
         } = context.conditions;
-        self.dispatcher.env.sockets.lock().is_fragmenting = fragmentation > 0;
         self.executor.reorder_tasks(task_reordering > 0);
+
+        let mut table = self.dispatcher.env.sockets.lock();
+        table.is_fragmenting = fragmentation > 0;
+        table.is_paused = is_paused;
+        table.is_healed = is_healed;
+    }
+
+    pub(super) fn has_live_kernel(&self) -> bool {
+        self.dispatcher.env.sockets.lock().has_live_kernel()
     }
 
     /// Closes the streams, as the kernel does when the process dies, and returns the segments that this sends.
@@ -192,6 +207,30 @@ impl<S: Service> Instance<S> {
     /// Handles an event. A violation unwinds, as the payload of a panic.
     pub(super) fn step(&mut self, uptime: Duration, event: Event<S>) -> Step<S> {
         self.try_step(uptime, event).unwrap_or_else(|violation| resume_unwind(Box::new(violation)))
+    }
+
+    /// Like [`step`](Self::step), for a paused service: its sockets handle the event, and no task runs.
+    pub(super) fn step_kernel(&mut self, uptime: Duration, event: Event<S>) -> Step<S> {
+        let Dispatcher { env, deferred_wakers: wakers, .. } = &mut self.dispatcher;
+        let table = &mut *env.sockets.lock();
+
+        table.advance(uptime, wakers);
+        match event {
+            Event::Message(from, Payload::Segment(segment)) => table.receive(from, segment, wakers),
+            Event::Message(from, Payload::Udp(datagram)) => {
+                table.udp.receive(table.node, from, datagram, wakers)
+            }
+            Event::Disconnected(peer) => table.disconnect(peer, wakers),
+            Event::Timer => {}
+            _ => unreachable!("any other event waits for the end of the pause"),
+        }
+
+        let mut effects = Vec::new();
+        let mut send = |to, segment| effects.push(Effect::Send(to, Payload::Segment(segment)));
+        let deadline = table
+            .transmit(&mut send)
+            .unwrap_or_else(|violation| resume_unwind(Box::new(violation)));
+        Step { effects, deadline, has_run_tasks: false }
     }
 
     fn try_step(&mut self, uptime: Duration, event: Event<S>) -> Result<Step<S>, Violation> {
@@ -246,7 +285,10 @@ impl<S: Service> Dispatcher<S> {
 
     fn dispatch(&mut self, uptime: Duration, event: Event<S>) {
         let env = &self.env;
-        env.sockets.update(|table, wakers| table.advance(uptime, wakers));
+        env.sockets.update(|table, wakers| {
+            wakers.append(&mut self.deferred_wakers);
+            table.advance(uptime, wakers);
+        });
 
         match event {
             Event::Start(recovered) => {

@@ -383,7 +383,7 @@ impl<S: Service> Env<S> {
     ///
     /// # Errors
     ///
-    /// Fails with `ConnectionRefused` if nothing listens there, and with `TimedOut` after 10 s without a response.
+    /// Fails with `ConnectionRefused` if nothing listens there, and with `TimedOut` after up to 127 s without a response.
     pub async fn connect(&self, to: NodeId, port: u16) -> io::Result<Stream> {
         Stream::connect(self.sockets.clone(), to, port).await
     }

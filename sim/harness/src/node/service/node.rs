@@ -52,11 +52,16 @@ impl<S: Service> Async<S> {
         if let Some(deadline) = deadline.into_iter().chain(self.loopback.next_arrival()).min() {
             self.timers.wake_by(deadline, &mut io.context);
         }
+        io.context.has_live_kernel = self.instance.has_live_kernel();
     }
 
     /// Passes an event to the service, and returns the uptime at which it needs its next step.
     fn step_instance(&mut self, event: Event<S>, io: &mut Io<Self>) -> Option<Duration> {
-        let Step { effects, deadline, .. } = self.instance.step(io.uptime(), event);
+        let Step { effects, deadline, .. } = if io.context.conditions.is_paused {
+            self.instance.step_kernel(io.uptime(), event)
+        } else {
+            self.instance.step(io.uptime(), event)
+        };
         let has_loopback = io.context.platform.revision > 0;
 
         for effect in effects {

@@ -23,9 +23,9 @@ use crate::platform::{
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.
 ///
-/// It retransmits every 200 ms, and with [keepalive](crate::Sim::keepalive) probes an idle peer every second. It fails with
-/// `TimedOut` after 10 s without a response. A writer waits while the peer has 64 KiB to read. Reads and writes may end at any
-/// byte.
+/// It retransmits with exponential backoff, and with [keepalive](crate::Sim::keepalive) probes an idle peer every second. It
+/// fails with `TimedOut` after about 15 minutes without a response, and in some runs after 10 s. A paused peer still responds. A
+/// writer waits while the peer has 64 KiB to read. Reads and writes may end at any byte.
 ///
 /// Dropping a stream closes it, once the bytes that were written have been delivered; with unread bytes it is reset instead. As
 /// on Linux, only one operation returns `ConnectionReset`: later reads find the end, and later writes `BrokenPipe`.

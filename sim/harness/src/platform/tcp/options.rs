@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The default size of each buffer. A writer can be ahead of its reader by its send buffer and the reader's receive buffer.
 pub(super) const BUFFER_BYTES: u64 = 32 << 10;
+/// The default of `tcp_syn_retries`.
+const SYN_RETRIES: u8 = 6;
 
 /// The keepalive of one stream, as in tcp(7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +45,18 @@ pub struct StreamOptions {
     pub receive_buffer: u32,
     /// Its own keepalive, which then decides when it fails while it is idle.
     pub keepalive: Option<Keepalive>,
-    /// For how long it waits for a response from the peer, instead of 10 s.
+    /// For how long it waits for a response from the peer, instead of the platform's timeout.
     pub user_timeout: Option<Duration>,
     /// Whether its close is a reset, also if its process is killed.
     pub resets_on_close: bool,
+    pub(super) syn_retries: u8,
+}
+
+impl StreamOptions {
+    /// Sets how often a handshake is repeated before it fails.
+    pub fn set_syn_retries(&mut self, retries: u8) {
+        self.syn_retries = retries;
+    }
 }
 
 impl Default for StreamOptions {
@@ -57,6 +67,7 @@ impl Default for StreamOptions {
             keepalive: None,
             user_timeout: None,
             resets_on_close: false,
+            syn_retries: SYN_RETRIES,
         }
     }
 }

@@ -26,6 +26,9 @@ use crate::{
 };
 
 const MAX_STREAMS: usize = 1_024;
+/// The number of streams that may wait at a port of a paused process, so that clients which reconnect throughout a long pause
+/// do not take it beyond [`MAX_STREAMS`].
+const MAX_PAUSED_BACKLOG: usize = 128;
 /// The ports that a node chooses by itself, as on Linux.
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
 
@@ -112,6 +115,10 @@ pub(crate) struct SocketTable {
     /// Whether writes are cut into pieces, and where.
     pub(crate) is_fragmenting: bool,
     fragments: Random,
+    /// Whether the process is paused, so that only its kernel takes this step.
+    pub(crate) is_paused: bool,
+    /// Whether the run has healed. Streams then retransmit without backoff, which could outlast any limit on liveness.
+    pub(crate) is_healed: bool,
     connections: BTreeMap<StreamKey, Connection>,
     pub(crate) listeners: BTreeMap<u16, Backlog>,
     /// Streams that have been closed, and that a late duplicate must not open again.
@@ -146,6 +153,8 @@ impl Sockets {
             has_streams: false,
             is_fragmenting: false,
             fragments: Random::new(seed, "fragments"),
+            is_paused: false,
+            is_healed: false,
             connections: BTreeMap::new(),
             listeners: BTreeMap::new(),
             closed: BTreeSet::new(),
@@ -189,6 +198,12 @@ impl SocketTable {
     /// Returns whether the step has passed a crash point. What the process then does to its sockets never happens.
     pub(crate) fn is_past_crash_point(&self) -> bool {
         self.volume.as_ref().is_some_and(Volume::has_struck)
+    }
+
+    /// Returns whether the kernel has sockets to serve while its process is paused.
+    pub(crate) fn has_live_kernel(&self) -> bool {
+        let has_ports = !self.listeners.is_empty() || !self.udp.ports.is_empty();
+        self.platform.has_linux_timers() && (self.has_streams || has_ports)
     }
 
     pub(crate) fn check_alive(&self) -> io::Result<()> {
@@ -311,7 +326,10 @@ impl SocketTable {
             .listeners
             .get_mut(&port)
             .filter(|it| it.is_reached(header.get(), peer == self.node));
-        let is_full = listener.as_mut().and_then(|it| it.capacity(header.get())) == Some(&mut 0);
+        let is_full = listener.as_mut().is_some_and(|backlog| {
+            backlog.capacity(header.get()) == Some(&mut 0)
+                || self.is_paused && backlog.streams.len() >= MAX_PAUSED_BACKLOG
+        });
 
         let response = match (&body, is_open, listener) {
             // A full backlog drops the handshake, which the client repeats.
@@ -363,6 +381,7 @@ impl SocketTable {
             send(peer, segment);
         }
 
+        let has_backoff = self.platform.has_linux_timers() && !self.is_healed;
         let mut next = None::<Duration>;
         self.connections.retain(|key, connection| {
             let stream = key.id;
@@ -375,7 +394,7 @@ impl SocketTable {
                 connection.header.clone()
             };
             let fragments = self.is_fragmenting.then_some(&mut self.fragments);
-            let due = connection.transmit(self.now, fragments, |body| {
+            let due = connection.transmit(self.now, has_backoff, fragments, |body| {
                 send(key.peer, Segment { stream, to, port, server, body, header: header.clone() })
             });
 

@@ -80,6 +80,8 @@ static int events_of(int fd, short events, int timeout) {
 #include "files.c"
 #include "sockets.c"
 #include "ports.c"
+#include "outages.c"
+#include "name_server.c"
 #include "messages.c"
 #include "waiting.c"
 #include "socket_sequences.c"

@@ -104,7 +104,7 @@ impl TcpStream {
     ///
     /// # Errors
     ///
-    /// Returns the error of the last address: `ConnectionRefused`, `TimedOut` after 10 s without a response, or `HostUnreachable`
+    /// Returns the error of the last address: `ConnectionRefused`, `TimedOut` after up to 127 s of silence, or `HostUnreachable`
     /// if no node has it. Fails with `NotFound` for an unknown host name.
     pub async fn connect<A: ToSocketAddrs>(address: A) -> io::Result<Self> {
         let addresses = resolve(&address)?;

@@ -65,14 +65,26 @@ impl Hosts {
         }
     }
 
-    /// Formats `/etc/hosts`. The name of a role stands for all its nodes.
-    pub(crate) fn table(&self) -> String {
-        let mut table = "127.0.0.1 localhost\n::1 ip6-localhost\n".to_owned();
+    /// Returns each name with each of its addresses. The name of a role stands for all its nodes, and follows their own.
+    pub(super) fn entries(&self) -> Vec<(IpAddr, &str)> {
+        let mut entries = vec![
+            (Ipv4Addr::LOCALHOST.into(), "localhost"),
+            (Ipv6Addr::LOCALHOST.into(), "ip6-localhost"),
+        ];
         for (node, name) in (1..).zip(&self.names) {
-            table += &format!("{} {name}\n", address_of(node));
+            entries.push((address_of(node).into(), name));
         }
         for (role, nodes) in self.roles.iter().filter(|(_, nodes)| nodes.len() > 1) {
-            table.extend(nodes.clone().map(|node| format!("{} {role}\n", address_of(node))));
+            entries.extend(nodes.clone().map(|node| (address_of(node).into(), role.as_str())));
+        }
+        entries
+    }
+
+    /// Formats `/etc/hosts`.
+    pub(crate) fn table(&self) -> String {
+        let mut table = String::new();
+        for (address, name) in self.entries() {
+            table += &format!("{address} {name}\n");
         }
         table
     }

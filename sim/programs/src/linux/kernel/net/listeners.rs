@@ -44,6 +44,11 @@ impl TcpPort {
         self.queues.borrow().iter().filter_map(Weak::upgrade).collect()
     }
 
+    /// Returns whether one of its sockets listens on an address.
+    pub(super) fn covers(&self, address: IpAddr) -> bool {
+        self.queues().iter().any(|queue| queue.binding.covers(address))
+    }
+
     /// Passes the addresses and the space of its queues to the harness, which responds to handshakes.
     fn publish(&self) {
         let mut capacities = BTreeMap::new();

@@ -16,15 +16,17 @@ use super::{
     datagrams::{Datagram, Inbox, Receiver, UdpPort},
     hosts::Hosts,
     listeners::{AcceptQueue, TcpPort},
+    name_server::{NameServer, is_name_server},
     ports::{Binding, LingeringPorts, PortTable, Reservation},
     unix::UnixTable,
 };
-use crate::supervision::Launch;
+use crate::{linux::kernel::recorder::Recorder, supervision::Launch};
 
 pub(crate) struct NetworkStack {
     pub(crate) ports: PortTable,
     pub(crate) unix: UnixTable,
     hosts: Hosts,
+    name_server: NameServer,
     network: Network,
     tcp: BTreeMap<u16, Weak<TcpPort>>,
     udp: BTreeMap<u16, Weak<UdpPort>>,
@@ -51,6 +53,7 @@ impl NetworkStack {
             ports: PortTable::new(network.clone(), lingering),
             unix: UnixTable::default(),
             hosts: Hosts::new(launch),
+            name_server: NameServer::default(),
             network,
             tcp: BTreeMap::new(),
             udp: BTreeMap::new(),
@@ -67,7 +70,8 @@ impl NetworkStack {
     }
 
     /// Hands the connections and the datagrams that have arrived since the last step to their sockets.
-    pub(crate) fn distribute(&self) {
+    pub(crate) fn distribute(&mut self, recorder: &mut Recorder) {
+        self.name_server.serve_streams(&self.hosts, recorder);
         for port in self.tcp.values().filter_map(Weak::upgrade) {
             port.distribute(self.hosts.own(), self.seed);
         }
@@ -87,7 +91,12 @@ impl NetworkStack {
         self.network.next_client_port()
     }
 
-    pub(crate) fn connect_tcp(&self, node: NodeId, header: IpHeader) -> Stream {
+    pub(crate) fn connect_tcp(&mut self, node: NodeId, header: IpHeader) -> Stream {
+        let target = header.target;
+        let port = self.tcp.get(&target.port()).and_then(Weak::upgrade);
+        if is_name_server(target) && port.is_none_or(|port| !port.covers(target.ip())) {
+            return self.name_server.connect(&self.network, &self.hosts);
+        }
         self.network.connect_with(node, header)
     }
 
@@ -101,8 +110,21 @@ impl NetworkStack {
             .join(reservation, inbox)
     }
 
-    /// Delivers a datagram within the node, and returns whether a socket has its address.
-    pub(crate) fn loop_back(&self, datagram: Datagram) -> bool {
+    /// Delivers a datagram within the node, and returns whether a socket or the name server has its address.
+    pub(crate) fn loop_back(&mut self, datagram: Datagram, recorder: &mut Recorder) -> bool {
+        if !is_name_server(datagram.header.target) {
+            return self.deliver(datagram);
+        }
+
+        if !self.deliver(datagram.clone())
+            && let Some(reply) = self.name_server.serve_datagram(&datagram, &self.hosts, recorder)
+        {
+            self.deliver(reply);
+        }
+        true
+    }
+
+    fn deliver(&self, datagram: Datagram) -> bool {
         let port = self.udp.get(&datagram.header.target.port()).and_then(Weak::upgrade);
         port.is_some_and(|port| port.deliver(datagram, self.seed))
     }

@@ -56,6 +56,7 @@ fn effective(level: c_int, name: c_int) -> Option<Definition> {
         (IPPROTO_TCP, TCP_KEEPIDLE) => number(7_200, 1..=MAX_KEEPALIVE_SECONDS),
         (IPPROTO_TCP, TCP_KEEPINTVL) => number(75, 1..=MAX_KEEPALIVE_SECONDS),
         (IPPROTO_TCP, TCP_KEEPCNT) => number(9, 1..=127),
+        (IPPROTO_TCP, TCP_SYNCNT) => number(6, 1..=127),
         (IPPROTO_TCP, TCP_USER_TIMEOUT) => number(0, 0..=c_int::MAX),
         _ => return None,
     })
@@ -96,7 +97,6 @@ fn reported(level: c_int, name: c_int) -> Option<Definition> {
     let definition = match (level, name) {
         (SOL_SOCKET, SO_RCVLOWAT) => number(1, ANY),
         (SOL_SOCKET, SO_TIMESTAMP) => flag(false),
-        (IPPROTO_TCP, TCP_SYNCNT) => number(6, 1..=127),
         _ => return None,
     };
     Some(Definition { is_reported: true, ..definition })

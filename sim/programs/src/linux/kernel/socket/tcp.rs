@@ -5,7 +5,7 @@ use std::{net::SocketAddr, rc::Rc, time::Duration};
 use harness::guest::{Keepalive, Stream, StreamOptions, StreamState};
 use libc::{
     IPPROTO_TCP, SO_KEEPALIVE, SO_LINGER, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL,
-    TCP_USER_TIMEOUT, c_int,
+    TCP_SYNCNT, TCP_USER_TIMEOUT, c_int,
 };
 use nix::errno::Errno;
 
@@ -151,6 +151,7 @@ impl Transport for Tcp {
         self.options.receive_buffer = options.receive_buffer();
         self.options.keepalive = options.is_on(SOL_SOCKET, SO_KEEPALIVE).then_some(keepalive);
         self.options.user_timeout = (!user_timeout.is_zero()).then_some(user_timeout);
+        self.options.set_syn_retries(number(TCP_SYNCNT) as u8);
         self.options.resets_on_close = matches!(linger, Some(Linger { is_enabled: 1, seconds: 0 }));
 
         self.local.configure(options);

@@ -250,7 +250,8 @@ impl Transport for Udp {
             self.unfinished = Some((node, datagram));
         } else if node == context.network.hosts().own() {
             // Only a connected socket learns that no one has the port, and only at its next call.
-            if !context.network.loop_back(datagram) && self.peer() == Some(target) {
+            if !context.network.loop_back(datagram, context.recorder) && self.peer() == Some(target)
+            {
                 self.error = Some(Errno::ECONNREFUSED);
                 self.inbox.borrow_mut().edges += 1;
             }

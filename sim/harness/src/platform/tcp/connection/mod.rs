@@ -1,6 +1,8 @@
 //! One end of a reliable byte stream: a state machine with retransmission, flow control and keepalive, modelled on the
 //! TCP of Linux. The differential test of `sim/async-example` compares it with real sockets.
 
+mod timers;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     io::ErrorKind,
@@ -21,17 +23,15 @@ use crate::{
 const SEGMENT_BYTES: usize = 4 << 10;
 /// The traffic for which a write counts by itself, so that a storm of tiny writes meets the limit as soon as one of large ones.
 const WRITE_COST_BYTES: usize = 32;
-const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
-/// The silence after which an idle end probes its peer. Probes detect a crash, and repair a lost window update.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The silence after which a stream fails.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a stream has failed.
 #[derive(Clone, Copy)]
 pub(crate) enum StreamError {
     Reset(ResetCause),
+    /// The peer has not responded within the timeouts of Linux, or those that the stream has set.
     TimedOut,
+    /// The same on a platform with the short timeout.
+    TimedOutEarly,
     /// Something between the nodes has reset the stream, or their ordered link.
     Disconnected,
 }
@@ -48,7 +48,8 @@ impl StreamError {
             Self::Reset(ResetCause::Closed) => {
                 (ErrorKind::ConnectionReset, "the peer has closed it")
             }
-            Self::TimedOut => {
+            Self::TimedOut => (ErrorKind::TimedOut, "the peer has crashed or is unreachable"),
+            Self::TimedOutEarly => {
                 (ErrorKind::TimedOut, "the peer has crashed or is unreachable, for 10 s")
             }
             Self::Disconnected => (ErrorKind::ConnectionReset, "the link to the peer was reset"),
@@ -123,6 +124,9 @@ pub(crate) struct Connection {
     idle_at: Duration,
     /// The time of the last transmission that requests a response. `None` makes the next one due at once.
     requested_at: Option<Duration>,
+    /// The time since which it has waited for the peer without progress, and the retransmissions since then.
+    waiting_since: Duration,
+    retries: u32,
 }
 
 impl Connection {
@@ -134,7 +138,16 @@ impl Connection {
         now: Duration,
     ) -> Self {
         let requested_at = (phase == Phase::Established).then_some(now);
-        Self { port, server, phase, platform, received_at: now, requested_at, ..Self::default() }
+        Self {
+            port,
+            server,
+            phase,
+            platform,
+            received_at: now,
+            requested_at,
+            waiting_since: now,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn configure(&mut self, options: StreamOptions, now: Duration) {
@@ -286,6 +299,7 @@ impl Connection {
                 self.phase = Phase::Accepted;
                 self.server = server;
                 self.received_at = now;
+                self.note_progress(now);
                 // The server opens its end only on the next segment, so that one is due at once.
                 self.requested_at = None;
                 return wakers.extend(self.reader.take());
@@ -306,6 +320,10 @@ impl Connection {
                 ack
             }
         };
+
+        if self.is_progress(ack) {
+            self.note_progress(now);
+        }
 
         // A segment with an acknowledgement shows that the peer holds its end of the stream.
         self.phase = Phase::Established;
@@ -333,68 +351,11 @@ impl Connection {
         }
     }
 
-    /// Returns whether this end waits for neither an acknowledgement nor space.
-    fn is_idle(&self) -> bool {
-        self.phase == Phase::Established && self.unacknowledged.is_empty() && self.window() > 0
-    }
-
-    fn note_idleness(&mut self, now: Duration) {
-        let has_timeouts = self.options.keepalive.is_some() || self.options.user_timeout.is_some();
-        if has_timeouts && self.is_idle() {
-            self.idle_at = now;
-        }
-    }
-
-    /// Returns whether the simulation's keepalive applies. A peer that has closed would respond with a reset, which a program
-    /// would not see on Linux.
-    fn has_default_probes(&self) -> bool {
-        self.platform.has_keepalive && !(self.is_polled && self.has_ended)
-    }
-
-    /// Returns whether this end neither waits for the peer nor probes it, and so cannot notice that the peer is gone.
-    fn is_dormant(&self) -> bool {
-        !self.has_default_probes() && self.options.keepalive.is_none() && self.is_idle()
-    }
-
-    /// Returns when the stream fails if the peer stays silent.
-    fn timeout_at(&self) -> Duration {
-        let StreamOptions { keepalive, user_timeout, .. } = self.options;
-        let timeout = user_timeout.unwrap_or(TIMEOUT);
-        if self.phase != Phase::Established || !self.unacknowledged.is_empty() {
-            return self.received_at.max(self.idle_at).saturating_add(timeout);
-        }
-
-        // A short user timeout must not expire between two probes.
-        let timeout = timeout.max(TIMEOUT);
-        match keepalive {
-            Some(keepalive) if self.is_idle() => self.received_at + keepalive.timeout(user_timeout),
-            _ => self.received_at.saturating_add(timeout),
-        }
-    }
-
-    /// Returns the silence that precedes the next probe.
-    fn probe_delay(&self, is_repeated: bool) -> Duration {
-        match self.options.keepalive.filter(|_| self.is_idle() && !self.has_default_probes()) {
-            Some(keepalive) if is_repeated => keepalive.interval,
-            Some(keepalive) => keepalive.idle,
-            None => PROBE_INTERVAL,
-        }
-    }
-
-    /// Returns when a retransmission or a probe is due.
-    fn retry_at(&self) -> Duration {
-        let Some(requested_at) = self.requested_at else { return Duration::ZERO };
-        if self.phase == Phase::Established && self.unacknowledged.is_empty() {
-            requested_at.max(self.received_at) + self.probe_delay(requested_at > self.received_at)
-        } else {
-            requested_at + RETRANSMIT_INTERVAL
-        }
-    }
-
     /// Sends what is due, and returns when to call this again. With `fragments`, new bytes are cut at random.
     pub(crate) fn transmit(
         &mut self,
         now: Duration,
+        has_backoff: bool,
         fragments: Option<&mut Random>,
         mut send: impl FnMut(Body),
     ) -> Option<Duration> {
@@ -403,7 +364,10 @@ impl Connection {
         }
 
         // A retransmission repeats all unacknowledged segments. Otherwise only the new ones go out.
-        let is_due = now >= self.retry_at();
+        let is_due = now >= self.retry_at(has_backoff);
+        if is_due && self.awaits_ack() && self.requested_at.is_some() {
+            self.retries = self.retries.saturating_add(1);
+        }
         let first_to_send = if is_due { 0 } else { self.unacknowledged.len() };
         if self.phase != Phase::Connecting {
             self.segment(fragments);
@@ -437,18 +401,7 @@ impl Connection {
             self.write_state = WriteState::Aborted;
             send(Body::Reset(ResetCause::Closed));
         }
-        (!self.is_dormant()).then(|| self.retry_at().min(self.timeout_at()))
-    }
-
-    /// Moves the clock, and fails the stream if the peer has been silent for too long.
-    pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
-        self.note_idleness(now);
-        if self.is_dormant() {
-            // No response is expected, so the silence does not count toward the timeout.
-            self.received_at = now;
-        } else if self.error.is_none() && now >= self.timeout_at() {
-            self.fail(StreamError::TimedOut, wakers);
-        }
+        (!self.is_dormant()).then(|| self.retry_at(has_backoff).min(self.timeout_at()))
     }
 
     /// Cuts the bytes that were written since the last step into segments.
