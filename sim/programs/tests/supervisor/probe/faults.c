@@ -75,7 +75,7 @@ CASE(abort_on_sigterm) {
 // Exceeds a limit, unlike an exit before it is ready, so that the error has the logs of all nodes.
 CASE(late_failure) {
     sleep(1);
-    CHECK(ftruncate(creat("large", 0666), 1L << 40) == 0);
+    while (counter == 0) continue;
 }
 
 CASE(refusals) {
