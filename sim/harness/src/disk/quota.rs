@@ -86,9 +86,9 @@ impl Quota {
 
         let (largest_path, largest_bytes) = largest;
         let message = format!(
-            "a write to {root}/{path} would exceed {limit} of data in all files, of which the largest is {root}/{largest_path} \
-             with {} MiB",
-            largest_bytes.div_ceil(1 << 20)
+            "a write to {root}/{path} would exceed {limit} of data in all files. So far the largest is {root}/{largest_path}, \
+             with {} KiB",
+            largest_bytes.div_ceil(1 << 10)
         );
         io::Error::new(ErrorKind::QuotaExceeded, message)
     }

@@ -179,6 +179,16 @@ fn runner_works_in_place_and_changes_nothing() {
 }
 
 #[test]
+fn runner_that_names_the_node_directory_gets_a_copy_there() {
+    if !can_run(&["sh", "cat"]) {
+        return;
+    }
+    let directory = fill(Directory::beside_build(), &[("fixture", "copied")]);
+    directory.write_script("bin/pytest", "cat $1");
+    assert_eq!(directory.run("exec -- pytest /data/fixture").exits_with(0).stdout, "copied");
+}
+
+#[test]
 fn shim_is_resolved_on_the_host() {
     if !can_run(&["sh"]) {
         return;

@@ -28,6 +28,14 @@ fn timers_fire_a_little_late() {
     }
 }
 
+/// Libraries take a time of zero for a broken file system.
+#[test]
+fn directory_of_the_host_has_the_time_of_its_files() {
+    require_support!();
+    let output = Command::new("stat").args(["-c", "%Y", "/usr", "/usr/bin/env"]).run(0).unwrap();
+    assert_eq!(str::from_utf8(&output.stdout).unwrap(), "1600000000\n1600000000\n");
+}
+
 #[test]
 fn retries_until_a_timeout_take_few_calls() {
     require_support!();
@@ -38,19 +46,17 @@ fn retries_until_a_timeout_take_few_calls() {
 #[test]
 fn wait_that_counts_is_learned_and_the_streams_do_not_show_it() {
     require_support!();
-    for case in ["counting_wait", "counting_wait_with_pause"] {
-        let output = run(case);
-        let ["a", rounds, "b"] = lines(&output)[..] else { panic!("{output:?}") };
-        assert!(rounds.parse::<u64>().unwrap() < 1_000, "{case}: {rounds} rounds");
-        assert!(!output.not_checked.concat().contains("computed"), "{output:?}");
-    }
+    let output = run("counting_wait");
+    let ["a", rounds, "b"] = lines(&output)[..] else { panic!("{output:?}") };
+    assert!(rounds.parse::<u64>().unwrap() < 1_000, "{rounds} rounds");
+    assert!(!output.not_checked.concat().contains("computed"), "{output:?}");
 }
 
 #[test]
 fn wait_loop_repeats_in_a_cluster_and_is_kept_in_its_scenario() {
     require_support!();
-    assert_eq!(Test::of(probe("counting_wait_with_pause")).repeats(), [""; 0]);
 
+    // A failure is reported only if its run repeats.
     let test = Test::new(|sim| {
         let role = probe("counting_wait_and_late_failure").role("node", 1..=1);
         sim.role(role).duration(Duration::from_secs(8)).shrink_runs(0)

@@ -42,6 +42,11 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
 
     // A command that runs in place must see the same directory as its repetition.
     if let Some(directory) = &arguments.cores {
+        if directory.to_str().is_some_and(|name| name.parse::<u8>().is_ok()) {
+            printer::remark(
+                "--cores names the directory for core files; the seed chooses the number of processor cores",
+            );
+        }
         create_tagged_directory(directory)
             .map_err(|error| format!("--cores: cannot create {directory:?}: {error}"))?;
     }

@@ -16,11 +16,11 @@ use super::{
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
     loaded_program::{LoadedProgram, prepare_program},
-    loop_heads,
+    loop_heads::{self, Finding, Inquiry},
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
-    spin::{MAX_TICKS, STEPPING_FLAGS, is_full_search, settle_in_cycle, start_ticks},
+    spin::{STEPPING_FLAGS, TICKS_PER_SECOND, settle_in_cycle, start_ticks},
     vdso,
 };
 use crate::{
@@ -47,8 +47,8 @@ pub(crate) enum Trap {
     DebugRegister(u64),
     /// It waits in a cycle, and has stopped at the same instruction as in every run.
     Spin { instruction: u64 },
-    /// It has made no call for long, and has stopped at a random instruction. It may be in a loop with this head.
-    Computation { instruction: u64, head: Option<LoopHead> },
+    /// It has used the seconds of its [`Resumption`], and has stopped at a random instruction.
+    Computation { instruction: u64, finding: Option<Finding> },
 }
 
 /// The conditions under which a thread runs its own code.
@@ -64,8 +64,9 @@ pub(crate) struct Resumption {
     pub(crate) debug_registers: DebugRegisters,
     /// The instructions that have breakpoints during this request.
     pub(crate) loop_heads: Vec<LoopHead>,
-    /// Whether the head of a long loop is wanted.
-    pub(crate) seeks_head: bool,
+    /// The CPU time after which it stops, and what is then wanted of its loop.
+    pub(crate) seconds: u32,
+    pub(crate) inquiry: Option<Inquiry>,
 }
 
 /// A real thread. It is stopped, except within [`run`](Self::run).
@@ -256,32 +257,25 @@ impl LiveThread {
                 Some(Trap::Call)
             }
             // A tick tests whether the thread spins. That steps it, so it may reach another stop meanwhile.
-            Stop::Signal(TICK) => self
-                .tick(resumption.seeks_head)
-                .unwrap_or_else(|other| self.trap_at(other, resumption)),
+            Stop::Signal(TICK) => {
+                self.tick(resumption).unwrap_or_else(|other| self.trap_at(other, resumption))
+            }
             Stop::Signal(signal) => self.trap_at_signal(signal, resumption),
             other => lost_control(format_args!("it has stopped with {other:?}")),
         }
     }
 
-    fn tick(&mut self, seeks_head: bool) -> Result<Option<Trap>, Stop> {
+    fn tick(&mut self, resumption: &Resumption) -> Result<Option<Trap>, Stop> {
         self.ticks += 1;
         if settle_in_cycle(self.thread, self.ticks)? {
             return Ok(Some(Trap::Spin { instruction: self.stop_here() }));
         }
+        if self.ticks < resumption.seconds * TICKS_PER_SECOND {
+            return Ok(None);
+        }
 
-        // A loop with a PAUSE surely waits. Any other may only compute, and is left alone for longer.
-        let is_overdue = self.ticks >= MAX_TICKS;
-        let head = if seeks_head && is_overdue {
-            loop_heads::find_head(self.thread)?
-        } else if seeks_head && is_full_search(self.ticks) {
-            loop_heads::find_pause(self.thread)?
-        } else {
-            None
-        };
-
-        let has_stopped = is_overdue || head.is_some();
-        Ok(has_stopped.then(|| Trap::Computation { instruction: self.stop_here(), head }))
+        let finding = resumption.inquiry.map_or(Ok(None), |inquiry| inquiry.answer(self.thread))?;
+        Ok(Some(Trap::Computation { instruction: self.stop_here(), finding }))
     }
 
     /// Takes the real registers as those with which the thread resumes, and returns the address of its next instruction.

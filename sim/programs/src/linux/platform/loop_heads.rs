@@ -3,12 +3,15 @@
 //! A tick finds such a loop in a round that depends on real time. Its *head* does not: that is its PAUSE, or else the least instruction of its
 //! outermost frame. A breakpoint there counts the rounds in the next attempt at the run.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use super::{
     breakpoints::{INT3, Patch, apply_all},
     ptrace::{RealThread, Stop},
-    spin::{MAX_CYCLE, step},
+    spin::{next_stores, step},
 };
 use crate::supervision::wait_loop::LoopHead;
 
@@ -17,6 +20,33 @@ const MIN_VISITS: u32 = 4;
 /// The steps of a search, and its most if the outermost instruction has not had those visits.
 const MIN_STEPS: usize = 20_000;
 const MAX_STEPS: usize = 200_000;
+/// The steps within which a wait writes all the addresses that it ever does.
+const PROGRESS_STEPS: usize = 3_000;
+const MAX_FRAME_BYTES: u64 = 16 << 10;
+
+/// A question about the loop of a thread that has made no call for long.
+#[derive(Clone, Copy, Hash)]
+pub(crate) enum Inquiry {
+    Progress,
+    Head,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Finding {
+    /// It keeps writing new addresses, which a wait rarely does.
+    Progress,
+    Head(LoopHead),
+}
+
+impl Inquiry {
+    /// Steps the thread to answer it. The error is a stop that has ended that, such as a call.
+    pub(super) fn answer(self, thread: RealThread) -> Result<Option<Finding>, Stop> {
+        Ok(match self {
+            Self::Progress => has_progress(thread)?.then_some(Finding::Progress),
+            Self::Head => find_head(thread)?.map(Finding::Head),
+        })
+    }
+}
 
 /// The number of visits of each instruction, by its stack pointer and its address. The outermost frame comes first.
 #[derive(Default)]
@@ -37,21 +67,26 @@ impl Visits {
             Some(LoopHead { address, code: thread.read_value(address).ok()? })
         })
     }
-
-    fn pause(&self, thread: RealThread) -> Option<LoopHead> {
-        self.heads(thread).find(|head| head.is_pause())
-    }
 }
 
-/// Returns the PAUSE of the thread's loop, if that is short and has one. The error is a stop that has ended the search.
-pub(super) fn find_pause(thread: RealThread) -> Result<Option<LoopHead>, Stop> {
-    let mut visits = Visits::default();
-    visits.add(thread, MAX_CYCLE / 4)?;
-    Ok(visits.pause(thread))
+fn has_progress(thread: RealThread) -> Result<bool, Stop> {
+    let mut written = BTreeSet::new();
+    let mut registers = thread.registers();
+    for number in 0..2 * PROGRESS_STEPS {
+        for store in next_stores(thread, registers).unwrap_or_default() {
+            // Each path through a loop has stack frames of its own.
+            let is_on_stack = store.start.abs_diff(registers.rsp) < MAX_FRAME_BYTES;
+            if !is_on_stack && written.insert(store.start) && number >= PROGRESS_STEPS {
+                return Ok(true);
+            }
+        }
+        registers = step(thread)?;
+    }
+    Ok(false)
 }
 
 /// Returns the head of the thread's loop, if it is in one.
-pub(super) fn find_head(thread: RealThread) -> Result<Option<LoopHead>, Stop> {
+fn find_head(thread: RealThread) -> Result<Option<LoopHead>, Stop> {
     let mut visits = Visits::default();
     for _ in 0..MAX_STEPS / MIN_STEPS {
         visits.add(thread, MIN_STEPS)?;
@@ -59,7 +94,9 @@ pub(super) fn find_head(thread: RealThread) -> Result<Option<LoopHead>, Stop> {
             break;
         }
     }
-    Ok(visits.pause(thread).or_else(|| visits.heads(thread).next()))
+
+    let pause = visits.heads(thread).find(|head| head.is_pause());
+    Ok(pause.or_else(|| visits.heads(thread).next()))
 }
 
 /// Puts a breakpoint on each head whose code the process has, unless one is there. Returns the patches that remove them.

@@ -41,11 +41,11 @@ pub(crate) use self::{
     launch::REAL_DESCRIPTOR,
     live_thread::{Resumption, Trap},
     loaded_program::LoadedProgram,
+    loop_heads::{Finding, Inquiry},
     memory_watch::MemoryLimit,
     protection::trap_write_access,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
-    spin::MAX_COMPUTING_SECONDS,
     tracee::{MappingSource, Tracee},
 };

@@ -8,6 +8,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -26,11 +27,9 @@ use crate::linux::{
 
 /// The period of the timer, in CPU time.
 const TICK_NS: u64 = 4_000_000;
-/// The CPU time without a call after which a thread stops, even if its state does not repeat.
-pub(crate) const MAX_COMPUTING_SECONDS: u64 = 2;
-pub(super) const MAX_TICKS: u32 = (MAX_COMPUTING_SECONDS * SECOND_NS / TICK_NS) as u32;
+pub(super) const TICKS_PER_SECOND: u32 = (SECOND_NS / TICK_NS) as u32;
 /// The maximum number of instructions in a cycle.
-pub(super) const MAX_CYCLE: usize = 1_000;
+const MAX_CYCLE: usize = 1_000;
 /// The first tick of a turn at which a search has that length. A tick lasts as long as 200 steps, so searches take about a twentieth of
 /// the time of code that only computes.
 const FULL_SEARCH_TICK: u32 = 64;
@@ -94,6 +93,11 @@ fn address_registers(registers: Registers) -> AddressRegisters {
     AddressRegisters { instruction: rip, general, fs_base, gs_base }
 }
 
+/// Returns the addresses that the thread's next instruction writes, unless they are unknown.
+pub(super) fn next_stores(thread: RealThread, registers: Registers) -> Option<Vec<Range<u64>>> {
+    stores(&next_code(thread, registers.rip)?, &address_registers(registers))
+}
+
 /// Steps the thread through a round of `length` instructions, and returns whether that has left its registers and its memory as they were.
 fn is_round_idle(thread: RealThread, length: usize) -> Result<bool, Stop> {
     let first = thread.registers();
@@ -103,11 +107,7 @@ fn is_round_idle(thread: RealThread, length: usize) -> Result<bool, Stop> {
     let mut originals = BTreeMap::new();
     let mut registers = first;
     for _ in 0..length {
-        let code = next_code(thread, registers.rip);
-        let Some(stores) = code.and_then(|code| stores(&code, &address_registers(registers)))
-        else {
-            return Ok(false);
-        };
+        let Some(stores) = next_stores(thread, registers) else { return Ok(false) };
         for store in stores {
             let bytes = thread.read(store.start, (store.end - store.start) as usize);
             for (address, byte) in store.zip(bytes.unwrap_or_default()) {
@@ -147,14 +147,9 @@ fn known_cycles() -> MutexGuard<'static, BTreeMap<u64, usize>> {
     LENGTHS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns whether this tick of a turn has a search of the full length.
-pub(super) fn is_full_search(tick: u32) -> bool {
-    tick >= FULL_SEARCH_TICK && tick.is_power_of_two() || tick == MAX_TICKS
-}
-
 /// Returns the number of steps that are worth a search at this tick of a turn, if any.
 fn search_length(thread: RealThread, tick: u32) -> Option<usize> {
-    if is_full_search(tick) {
+    if tick >= FULL_SEARCH_TICK && tick.is_power_of_two() {
         return Some(MAX_CYCLE);
     }
 

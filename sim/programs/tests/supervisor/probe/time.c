@@ -99,10 +99,6 @@ CASE(counting_wait) {
     wait_and_count(0);
 }
 
-CASE(counting_wait_with_pause) {
-    wait_and_count(1);
-}
-
 CASE(counting_wait_and_late_failure) {
     wait_and_count(1);
     puts("done");

@@ -74,14 +74,12 @@ impl Status {
         Ok(Self::own(file.key.mount, file.inode.volume(), &file.inode.status().map_err(errno_of)?))
     }
 
-    /// Describes a file of the host without what differs between runs, such as the times of a directory.
+    /// Describes a file of the host without what differs between runs, such as the length of a directory.
     pub(crate) fn host(path: &str, status: &HostStatus) -> Self {
         let is_directory = status.mode & S_IFMT == S_IFDIR;
         let mut times = InodeTimes::default();
-        if !is_directory {
-            times.modify(status.modified_seconds.saturating_mul(SECOND_NS).cast_signed());
-            times.accessed = times.modified;
-        }
+        times.modify(status.modified_seconds.saturating_mul(SECOND_NS).cast_signed());
+        times.accessed = times.modified;
 
         Self {
             device: HOST_DEVICE,

@@ -63,7 +63,9 @@ impl Kernel {
                     return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
                 }
                 Trap::Spin { instruction } => return self.preempt_spin(instruction),
-                Trap::Computation { instruction, head } => self.stop_computation(instruction, head),
+                Trap::Computation { instruction, finding } => {
+                    self.stop_computation(instruction, finding)
+                }
                 Trap::Breakpoint { address, r14 } => {
                     let is_head = heads.iter().any(|head| head.address == address);
                     self.pass_int3(address, r14, is_head)
@@ -79,7 +81,8 @@ impl Kernel {
 
     fn resumption(&mut self) -> Resumption {
         let cores = self.threads.cores() as u32;
-        let seeks_head = self.may_wait();
+        let seconds = self.seconds_between_stops();
+        let inquiry = self.next_inquiry();
         let loop_heads = self.threads.loop_heads();
         let (thread, process) = self.threads.thread_and_process();
 
@@ -95,7 +98,8 @@ impl Kernel {
             original: passed.and_then(|address| process.breakpoints.borrow().original(address)),
             debug_registers: thread.position.debug_registers,
             loop_heads,
-            seeks_head,
+            seconds,
+            inquiry,
         }
     }
 

@@ -10,27 +10,56 @@
 
 use zerocopy::IntoBytes as _;
 
-use crate::{
-    linux::{
-        kernel::{state::Kernel, threads::scheduler::QUANTUM_NS},
-        platform::MAX_COMPUTING_SECONDS,
-    },
-    supervision::wait_loop::LoopHead,
+use crate::linux::{
+    kernel::{state::Kernel, threads::scheduler::QUANTUM_NS},
+    platform::{Finding, Inquiry},
 };
 
 /// The number of preemptions in a row after which no other thread is expected to end a loop. They take about three simulated seconds.
 const MAX_PREEMPTIONS: u32 = 15;
-/// The number of times in a row that a server and a command may be stopped for computing.
-const MAX_SERVER_COMPUTATIONS: u32 = 2;
-const MAX_COMMAND_COMPUTATIONS: u32 = 15;
+/// The CPU time without a call after which a thread is taken to wait, and the same for a command's thread that makes progress.
+const WAIT_SECONDS: u32 = 2;
+const WAIT_SECONDS_WITH_PROGRESS: u32 = 10;
+/// The CPU time without a call after which a server and a command fail.
+const MAX_SERVER_SECONDS: u32 = 4;
+const MAX_COMMAND_SECONDS: u32 = 30;
+
+/// The gap of a run in which real time may have decided whether a thread is preempted.
+const NEAR_THRESHOLD: &str = "a thread has computed for so long without a system call that another run may take it for a wait, and differ";
 
 impl Kernel {
     /// Returns whether the current thread could be waiting for something that a preemption would let happen.
-    pub(super) fn may_wait(&mut self) -> bool {
+    fn may_wait(&mut self) -> bool {
         !self.threads.thread().stretch.is_computation
             && (self.clock.next_deadline().is_some()
                 || self.threads.shares_memory()
                 || self.threads.has_rival_by(u64::MAX))
+    }
+
+    /// Returns the CPU time after which a thread stops. A server's does so rarely, because each stop spoils its prefix cache.
+    pub(super) fn seconds_between_stops(&self) -> u32 {
+        if self.recorder.is_command() { 1 } else { WAIT_SECONDS }
+    }
+
+    fn wait_seconds(&mut self) -> u32 {
+        if self.threads.thread().stretch.has_progress {
+            WAIT_SECONDS_WITH_PROGRESS
+        } else {
+            WAIT_SECONDS
+        }
+    }
+
+    /// Returns what the current thread's next stop must find out.
+    pub(super) fn next_inquiry(&mut self) -> Option<Inquiry> {
+        let seconds = self.threads.thread().stretch.seconds;
+        let inquiry = if seconds + self.seconds_between_stops() >= self.wait_seconds() {
+            Inquiry::Head
+        } else if seconds == 0 {
+            Inquiry::Progress
+        } else {
+            return None;
+        };
+        self.may_wait().then_some(inquiry)
     }
 
     pub(super) fn preempt_spin(&mut self, instruction: u64) {
@@ -49,6 +78,7 @@ impl Kernel {
         }
         if thread.stretch.preemptions >= MAX_PREEMPTIONS {
             self.threads.note_computation(head);
+            self.recorder.report(NEAR_THRESHOLD);
             return false;
         }
 
@@ -59,17 +89,20 @@ impl Kernel {
     }
 
     /// Handles a thread that has stopped at a random instruction. Returns whether its turn has ended.
-    pub(super) fn stop_computation(&mut self, instruction: u64, head: Option<LoopHead>) -> bool {
+    pub(super) fn stop_computation(&mut self, instruction: u64, finding: Option<Finding>) -> bool {
         let is_command = self.recorder.is_command();
-        if head.is_some_and(|head| self.threads.learn_loop(head, is_command)) {
+        if let Some(Finding::Head(head)) = finding
+            && self.threads.learn_loop(head, is_command)
+        {
             self.recorder.fail("has met a new wait loop, so the run starts again");
             return true;
         }
 
+        let seconds = self.threads.thread().stretch.seconds + self.seconds_between_stops();
         let stretch = &mut self.threads.thread().stretch;
-        stretch.computations += 1;
-        let limit = if is_command { MAX_COMMAND_COMPUTATIONS } else { MAX_SERVER_COMPUTATIONS };
-        if stretch.computations >= limit {
+        stretch.seconds = seconds;
+        stretch.has_progress |= finding == Some(Finding::Progress);
+        if seconds >= if is_command { MAX_COMMAND_SECONDS } else { MAX_SERVER_SECONDS } {
             // Its place would differ in the next run.
             self.fail_endless_loop("");
             return true;
@@ -78,11 +111,19 @@ impl Kernel {
             return false;
         }
 
+        let wait_seconds = self.wait_seconds();
+        if seconds < wait_seconds {
+            if seconds == wait_seconds / 2 {
+                self.recorder.report(NEAR_THRESHOLD);
+            }
+            return false;
+        }
+
         // This ends the step, so that the preemption is the first event in which two runs differ.
         self.recorder.hash(instruction.as_bytes());
         self.clock.advance(QUANTUM_NS + 1);
         self.recorder.report(format!(
-            "a thread has computed for {MAX_COMPUTING_SECONDS} s without a system call, and was preempted at a random instruction"
+            "a thread has computed for {wait_seconds} s without a system call, and was preempted at a random instruction"
         ));
         self.preempt("loops without a call, and its state does not repeat", instruction);
         true

@@ -20,9 +20,10 @@ pub(crate) struct Stretch {
     earlier_turns: u64,
     /// The rounds of known loops.
     rounds: u32,
-    /// The number of its preemptions, and of the times that it has been stopped for computing.
     pub(crate) preemptions: u32,
-    pub(crate) computations: u32,
+    /// The CPU time that it had used at its latest stop, and whether it kept writing new addresses at its first.
+    pub(crate) seconds: u32,
+    pub(crate) has_progress: bool,
     /// Whether preemptions have not ended its loop.
     pub(crate) is_computation: bool,
 }
