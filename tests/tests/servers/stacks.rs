@@ -44,7 +44,7 @@ fn stack_mysql() {
 #[test]
 #[ignore = "installs RabbitMQ; run by `cargo verify --long`"]
 fn stack_rabbitmq() {
-    assert_runs(Simulation::new("rabbitmq", &[PYTHON, "rabbitmq-server"]));
+    assert_runs(Simulation::new("rabbitmq", &[PYTHON, "stack-rabbitmq"]));
 }
 
 #[test]
