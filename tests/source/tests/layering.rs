@@ -76,7 +76,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "linux/kernel",
-        "clock entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
+        "sdk_messages < clock entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
     ),
     ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];

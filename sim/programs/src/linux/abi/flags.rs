@@ -3,11 +3,11 @@
 use libc::{
     CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_FILES, CLONE_FS, CLONE_NEWIPC, CLONE_NEWNET,
     CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER, CLONE_NEWUTS, CLONE_PARENT, CLONE_PARENT_SETTID,
-    CLONE_PIDFD, CLONE_SIGHAND, CLONE_THREAD, CLONE_UNTRACED, CLONE_VFORK, CLONE_VM, CSIGNAL,
-    SIGCHLD, c_int,
+    CLONE_PIDFD, CLONE_SIGHAND, CLONE_THREAD, CLONE_UNTRACED, CLONE_VFORK, CLONE_VM, SIGCHLD,
+    c_int,
 };
 
-use super::{argument::Argument, signal::MAX_SIGNAL};
+use super::argument::Argument;
 
 pub(crate) use nix::{
     fcntl::{AtFlags, FallocateFlags, OFlag, RenameFlags},
@@ -42,13 +42,6 @@ bitflags::bitflags! {
         const UNTRACED = CLONE_UNTRACED;
         const NAMESPACES =
             CLONE_NEWNS | CLONE_NEWUSER | CLONE_NEWPID | CLONE_NEWNET | CLONE_NEWIPC | CLONE_NEWUTS;
-    }
-}
-
-impl CloneFlags {
-    /// Returns the signal that the parent gets when the child ends. A number beyond the signals stands for none.
-    pub(crate) fn exit_signal(self) -> Option<c_int> {
-        Some(self.bits() & CSIGNAL).filter(|number| (1..=MAX_SIGNAL).contains(number))
     }
 }
 

@@ -10,7 +10,7 @@ use zerocopy::{FromBytes, FromZeros as _, Immutable, IntoBytes};
 
 use super::{
     argument::Fd,
-    flags::SaFlags,
+    flags::{CloneFlags, SaFlags},
     machine::{Id, USER_ID},
 };
 
@@ -161,5 +161,12 @@ impl From<SignalInfo> for SignalfdInfo {
             SI_QUEUE => Self { sender, user, ..queued },
             _ => Self { sender, user, status: value as c_int, ..common },
         }
+    }
+}
+
+impl CloneFlags {
+    /// Returns the signal that the parent gets when the child ends. A number beyond the signals stands for none.
+    pub(crate) fn exit_signal(self) -> Option<c_int> {
+        Some(self.bits() & libc::CSIGNAL).filter(|number| (1..=MAX_SIGNAL).contains(number))
     }
 }
