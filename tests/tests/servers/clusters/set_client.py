@@ -26,9 +26,7 @@ class MongoDb:
     def __init__(self):
         import pymongo
 
-        client = pymongo.MongoClient(
-            MEMBERS, replicaSet="test", w="majority", readConcernLevel="linearizable"
-        )
+        client = pymongo.MongoClient(MEMBERS, replicaSet="test", w="majority", readConcernLevel="linearizable")
         self.numbers = client.test.numbers
 
     def add(self, number):
