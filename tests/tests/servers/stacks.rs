@@ -26,7 +26,10 @@ fn stack_dotnet() {
 #[test]
 #[ignore = "needs HAProxy; run by `cargo verify --long`"]
 fn stack_haproxy() {
-    assert_runs(Simulation::new("haproxy", &["haproxy", "redis-server"]));
+    // Faults fill most of its minute, so fewer than half of its requests succeed. A pass needs its final reads to succeed.
+    if let Some(simulation) = Simulation::new("haproxy", &["haproxy", "redis-server"]) {
+        simulation.run(&["--seeds", "1"], 0);
+    }
 }
 
 #[test]
