@@ -18,7 +18,6 @@ use crate::{
         history::Outcome,
         tally::{SITE, Tally},
     },
-    run::clients::AUDITOR,
     util::text,
 };
 
@@ -101,8 +100,11 @@ pub(crate) fn count_operations(
     let checks = &plan.cluster.checks;
     let Some(vocabulary) = checks.vocabulary() else { return };
 
+    // The final reads and the burst have clients of their own.
+    let clients = BTreeSet::from_iter(plan.operations.iter().map(|op| op.client));
+    let sent = history.iter().filter(|op| clients.contains(&op.client));
     tally.add_checks(PLANNED, plan.operations.len() as u64);
-    tally.add_checks(SENT, history.iter().filter(|op| op.client != AUDITOR).count() as u64);
+    tally.add_checks(SENT, sent.count() as u64);
 
     let mut samples = BTreeMap::new();
     for (id, op) in (0..).zip(history) {
