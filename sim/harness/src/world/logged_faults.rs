@@ -1,7 +1,7 @@
 //! The entries of the fault log. Only a run whose checks read it has one.
 
 use crate::{
-    input::{fault_table::FaultType, plan::PlannedKind},
+    input::{fault::FaultKind, fault_table::FaultType, plan::PlannedKind},
     record::fault_log::Ending,
     world::{cluster::World, invariant::HasInvariants},
 };
@@ -25,7 +25,11 @@ impl<S: HasInvariants> World<S> {
         if !is_indirect {
             let ending =
                 if kind.is_instantaneous() { Ending::Immediate } else { Ending::Fault(index) };
-            log.begin(kind.name(), kind.nodes(), self.at, ending);
+            let nodes = match kind {
+                PlannedKind::Basic(FaultKind::OneWay(senders, _)) => senders.clone(),
+                _ => kind.nodes(),
+            };
+            log.begin(kind.name(), nodes, self.at, ending);
         }
     }
 

@@ -88,6 +88,16 @@ fn check_reads_the_nodes_and_the_faults_that_have_happened() {
 }
 
 #[test]
+fn one_way_partition_names_the_nodes_whose_messages_it_drops() {
+    let Some(directory) = tool("reads_run = true") else { return };
+    let scenario = scenario().fault(100, 100, "Basic(OneWay([2], [1]))");
+
+    let run: Value = serde_json::from_str(&input(&directory, &scenario, "db1")).unwrap();
+    assert_eq!(run["faults"][0]["fault"], "one-way partition");
+    assert_eq!(run["faults"][0]["nodes"], json!(["db2"]));
+}
+
+#[test]
 fn history_alone_has_neither_nodes_nor_faults() {
     let Some(directory) = tool("") else { return };
     let scenario = scenario().fault(100, 100, "Kill([1])").request(1_000, 2, SAVE);
