@@ -57,6 +57,8 @@ pub(crate) struct Steering {
     pub(crate) recovery_ms: u64,
     pub(crate) sites: BTreeSet<RoleSite>,
     pub(crate) costs: Costs,
+    /// The number of requests that it can serve, one at a time, within the time limit of a final read.
+    pub(crate) capacity: Option<u64>,
 }
 
 impl Steering {

@@ -162,6 +162,8 @@ pub(crate) struct RunLink {
     pub(crate) reached_limit: RefCell<Option<String>>,
     /// Whether the run waits for its nodes to become ready.
     pub(crate) is_starting: Cell<bool>,
+    /// Whether the workload's clients close a connection after its reply.
+    pub(crate) closes_connections: Cell<bool>,
     pub(crate) phase: Cell<Phase>,
     /// The work of the programs so far, in system calls.
     pub(crate) cost: Cell<u64>,

@@ -14,7 +14,7 @@ use harness::{
 use crate::{
     launch::{assertions::without_announcements, target::Supervisor},
     protocol::{Decoded, Exchange, Protocol, Redirection},
-    supervision::address_of,
+    supervision::{address_of, ipv6_of},
 };
 
 /// The maximum number of a node's connections, and of the requests that wait for a client program.
@@ -122,7 +122,8 @@ fn find_node(host: &str, from: NodeId, names: &[String]) -> Option<NodeId> {
     }
 
     let is_meant = |(node, name): &(NodeId, &String)| {
-        name.eq_ignore_ascii_case(host) || address == Some(address_of(*node).into())
+        name.eq_ignore_ascii_case(host)
+            || address.is_some_and(|ip| ip == address_of(*node) || ip == ipv6_of(*node))
     };
     (1..).zip(names).find(is_meant).map(|(node, _)| node)
 }
@@ -376,7 +377,8 @@ impl<S: Spec> Driver<S> {
 
                 // The server may still answer a request whose outcome is unknown, so its TCP connection is not used again.
                 let is_unknown = matches!(answer, Answer::Reply(Decoded::Unknown(_)));
-                connection.is_broken |= has_ended || is_unknown && connection.stream.is_some();
+                let is_closed = is_unknown || machine.closes_connections();
+                connection.is_broken |= has_ended || is_closed && connection.stream.is_some();
                 let server = connection.server();
                 ended.extend(connection.call.take().map(|call| (call.request, server, answer)));
             }
@@ -421,7 +423,7 @@ mod tests {
         let names = ["db1", "db2", "db3"].map(String::from);
         let find = |host| find_node(host, 3, &names);
 
-        for host in ["DB2", "10.0.0.2", "::ffff:10.0.0.2"] {
+        for host in ["DB2", "10.0.0.2", "::ffff:10.0.0.2", "fd00::2"] {
             assert_eq!(find(host), Some(2), "{host}");
         }
         for host in ["", "localhost", "127.0.0.1", "::1"] {

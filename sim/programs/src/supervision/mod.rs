@@ -6,8 +6,15 @@ pub(crate) mod stall;
 pub(crate) mod wait_loop;
 
 use std::{
-    cell::RefCell, collections::BTreeSet, fmt, io::Read, net::Ipv4Addr, ops::Range, path::PathBuf,
-    rc::Rc, time::Duration,
+    cell::RefCell,
+    collections::BTreeSet,
+    fmt,
+    io::Read,
+    net::{Ipv4Addr, Ipv6Addr},
+    ops::Range,
+    path::PathBuf,
+    rc::Rc,
+    time::Duration,
 };
 
 use harness::{
@@ -39,6 +46,12 @@ pub(crate) const USER_PROGRAMS: &str = "/dev/path";
 
 pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node).expect("a run has at most 100 hosts"))
+}
+
+pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
+    const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
+
+    Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
 }
 
 /// The arguments of `execve`.

@@ -220,3 +220,73 @@ client.resp = { port = 7000, requests = { read = ["read"], increment = ["increme
     directory.edit("test.toml", "\"stuck\"", "\"healthy\"");
     replay(&with, &directory);
 }
+
+/// Serves one connection until its client leaves, or with an argument one request at a time, for that many microseconds.
+const SERIAL_SERVER: &str = r#"#include <arpa/inet.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <unistd.h>
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static int latency;
+static void *serve(void *argument) {
+    long stream = (long)argument;
+    for (char request[99]; read(stream, request, sizeof request) > 0;) {
+        pthread_mutex_lock(&lock);
+        usleep(latency);
+        pthread_mutex_unlock(&lock);
+        send(stream, ":0\r\n", 4, MSG_NOSIGNAL);
+    }
+    close(stream);
+    return 0;
+}
+int main(int count, char **arguments) {
+    struct sockaddr_in address = {AF_INET, htons(7000)};
+    int listener = socket(AF_INET, SOCK_STREAM, 0);
+    bind(listener, (void *)&address, sizeof address);
+    listen(listener, 99);
+    latency = count > 1 ? atoi(arguments[1]) : 0;
+    for (pthread_t thread;;) {
+        void *stream = (void *)(long)accept(listener, 0, 0);
+        if (latency) pthread_create(&thread, 0, serve, stream);
+        else serve(stream);
+    }
+}"#;
+
+/// A test of a server that only has to answer.
+fn test_of_reads(command: &str) -> String {
+    format!(
+        r#"role = [{{ name = "node", command = {command}, reliable = true }}]
+workload = {{ operations.read = {{}}, final_reads = ["read"] }}
+client.resp = {{ port = 7000, requests.read = ["read"] }}
+budget.shrink_runs = 0"#
+    )
+}
+
+#[test]
+fn final_burst_passes_a_server_that_takes_one_connection_at_a_time() {
+    let Some(directory) = compiled(SERIAL_SERVER) else { return };
+    directory.write("test.toml", test_of_reads(r#"["./program"]"#));
+
+    let scenario = Scenario::of_one_node().cluster("thorough_reads: true, final_burst: 16");
+    replay(&scenario, &directory);
+}
+
+#[test]
+fn load_leaves_a_slow_server_time_for_the_final_reads() {
+    let Some(directory) = compiled(SERIAL_SERVER) else { return };
+    directory.write("test.toml", test_of_reads(r#"["./program", "600000"]"#));
+
+    directory.run("run test.toml --seeds 10").assert_passes_with("10 seeds passed");
+}
+
+#[test]
+fn final_burst_does_not_count_as_planned_requests() {
+    let Some(directory) = compiled(SERVER) else { return };
+    let text = r#"role = [{ name = "node", command = ["./program", "healthy"], reliable = true }]
+workload = { operations.read = {}, final_reads = ["read"], requests = 8 }
+client.resp = { port = 7000, requests.read = ["read"] }
+check = [{ name = "nothing", command = ["true"] }]"#;
+    directory.write("test.toml", text);
+
+    directory.run("run test.toml --seeds 4").assert_passes_with("planned requests: 64 of 64 were");
+}

@@ -90,7 +90,7 @@ impl Settings {
         let cluster = self.cluster(run_seed, checks);
         let layout = cluster.layout();
 
-        let style = Style::deal(self, seed, round, &layout);
+        let mut style = Style::deal(self, seed, round, &layout);
         let (episodes, shape) = if is_aimed {
             let round_us = self.draw_round_us(&style, random);
             let random = Random::new(run_seed, "episodes");
@@ -100,6 +100,11 @@ impl Settings {
         } else {
             (Vec::new(), Shape::draw(self, &style, random))
         };
+
+        // Further clients would send the requests that the test has set faster than the server can answer.
+        if u64::from(shape.requests) > self.max_backlog() {
+            style.clients = self.clients;
+        }
 
         let sized = self.sized(&style, &shape);
         let network = self.fast_network(run_seed, style.load, random);

@@ -106,10 +106,17 @@ impl Settings {
         }
     }
 
+    /// Returns the number of requests that may still wait when the faults heal. A server works on those that have timed out too,
+    /// and must then have time for the final reads.
+    pub(super) fn max_backlog(&self) -> u64 {
+        let capacity = self.steering.capacity;
+        capacity.map_or(u64::MAX, |requests| (requests * 2 / 3).max(2 * THIN_REQUESTS))
+    }
+
     /// Returns the number of a run's requests: those that it wants, unless the test has set it.
     pub(super) fn request_count(&self, style: &Style, wanted: u64) -> u32 {
         if self.steering.varies_requests && !style.is_calm {
-            wanted.min(MAX_REQUESTS) as u32
+            wanted.min(MAX_REQUESTS).min(self.max_backlog()) as u32
         } else {
             self.operations
         }

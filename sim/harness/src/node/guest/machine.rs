@@ -350,6 +350,11 @@ impl Machine<'_> {
         ProcessLink::current().is_some_and(|link| link.run.is_starting.get())
     }
 
+    /// Returns whether the workload's clients must close a connection after its reply, and not keep it for the next request.
+    pub fn closes_connections(&self) -> bool {
+        ProcessLink::current().is_some_and(|link| link.run.closes_connections.get())
+    }
+
     /// Removes the run's next instruction.
     pub fn take_instruction(&mut self) -> Option<Instruction> {
         ProcessLink::current()?.inbox.borrow_mut().instructions.pop_front()

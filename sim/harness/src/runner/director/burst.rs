@@ -59,7 +59,9 @@ impl Director<'_> {
                 _ => {}
             }
 
+            // A server that takes one connection at a time accepts the next only when its client has left.
             burst.attempts += 1;
+            self.shared.link.closes_connections.set(burst.attempts == ATTEMPTS);
             burst.operations = run.invoke_burst(self.burst_requests(run), limit_us);
         }
     }

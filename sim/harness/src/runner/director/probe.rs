@@ -17,6 +17,9 @@ use crate::{
 /// The counter in which the run reports its longest recovery.
 pub(crate) const RECOVERY_US: &str = "recovery, in microseconds";
 
+/// The counter in which it reports the mean latency of a request without faults.
+pub(crate) const LATENCY_US: &str = "latency, in microseconds";
+
 /// The time after which a cluster counts as unable to do without a node.
 const MAX_RECOVERY: Duration = Duration::from_secs(15);
 
@@ -60,6 +63,7 @@ pub(super) struct RecoveryProbe<'a> {
     pending: Option<usize>,
     retry_at: Option<Duration>,
     costs: Costs,
+    latency: Duration,
     random: Random,
 }
 
@@ -96,7 +100,14 @@ impl RecoveryProbe<'_> {
         let busy_cost = cost.saturating_sub(self.costs.of_time(micros(time)));
         match self.steps.pop_front() {
             Some(ProbeStep::Idle) => self.costs.idle_second = cost / IDLE_TIME.as_secs(),
-            Some(ProbeStep::Serve) => self.costs.request = busy_cost / self.requests,
+            Some(ProbeStep::Serve) => {
+                self.costs.request = busy_cost / self.requests;
+
+                // Only the time since the first of the latest successes has no retries.
+                if self.successes > 1 {
+                    self.latency = (time - self.recovery) / (self.successes - 1);
+                }
+            }
             Some(ProbeStep::Restart(nodes)) => {
                 self.costs.restart = self.costs.restart.max(busy_cost / nodes.len() as u64);
             }
@@ -169,6 +180,7 @@ impl<'a> Director<'a> {
                 restart: 0,
                 ..Costs::default()
             },
+            latency: Duration::ZERO,
             random: Random::new(self.plan.seed, "probe"),
         };
         self.begin_probe_step(&mut probe, run);
@@ -197,7 +209,9 @@ impl<'a> Director<'a> {
                 run.end_open_fault(&kill);
             }
             None => {
-                probe.costs.record(&mut run.world_mut().tally);
+                let tally = &mut run.world_mut().tally;
+                probe.costs.record(tally);
+                tally.add_many(Topic::Event, LATENCY_US, micros(probe.latency));
                 run.end_now();
             }
         }

@@ -25,7 +25,10 @@ use crate::{
         wait_loops::WaitLoops,
     },
     run::Verdict,
-    runner::{Runner, director::probe::RECOVERY_US},
+    runner::{
+        Runner,
+        director::probe::{LATENCY_US, RECOVERY_US},
+    },
     sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation, summary::AIMED_RUN},
     story::timeline,
     util::{
@@ -69,6 +72,8 @@ impl Policy for ProgramPolicy<'_> {
         let steering = &mut sim.settings.steering;
         steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
         steering.costs = Costs::of(&tally);
+        steering.capacity =
+            sim.checks.time_limit_us().checked_div(tally.count(Topic::Event, LATENCY_US));
         steering.sites = RoleSite::all(&tally).map(|(site, _)| site).collect();
         Ok(sim)
     }

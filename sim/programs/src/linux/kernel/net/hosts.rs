@@ -11,10 +11,8 @@ use nix::errno::Errno;
 use super::ports::Binding;
 use crate::{
     linux::kernel::recorder::Recorder,
-    supervision::{Launch, address_of},
+    supervision::{Launch, address_of, ipv6_of},
 };
-
-const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
 
 /// The hosts of the cluster.
 pub(crate) struct Hosts {
@@ -88,10 +86,6 @@ impl Hosts {
         }
         table
     }
-}
-
-pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
-    Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
 }
 
 /// Returns the address of a node, or that of the loopback interface, in the same family as `like`.

@@ -16,13 +16,12 @@ use libc::{
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::hosts::ipv6_of;
 use crate::{
     linux::abi::{
         Address, AddressHeader, AttributeHeader, Id, InterfaceQuery, InterfaceValue, LinkHeader,
         NetlinkHeader, c_string, padded, split_structure,
     },
-    supervision::address_of,
+    supervision::{address_of, ipv6_of},
 };
 
 const MTU: u32 = 1_500;
