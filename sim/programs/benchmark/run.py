@@ -184,3 +184,7 @@ if __name__ == "__main__":
         sys.exit(main())
     except KeyboardInterrupt:
         sys.exit("interrupted")
+    except json.JSONDecodeError as error:
+        sys.exit(f"the simulator has not printed a verdict in JSON: {error}")
+    except OSError as error:
+        sys.exit(str(error))
