@@ -25,6 +25,7 @@ static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
         let copy = directory.join("sources").join(name);
         installed::copy_files(&format!("../sim/programs/benchmark/{name}"), &copy);
     }
+    installed::copy_files("../sim/programs/examples/releases", &directory.join("releases"));
     for name in SOURCES {
         let copy = directory.join("sources").join(name);
         installed::copy_files(&format!("tests/real_clients/{name}"), &copy);
@@ -62,6 +63,7 @@ fn python_scripts_pass_ruff_and_mypy() {
 #[test]
 #[ignore = "installs a linter; run by `cargo verify --all`"]
 fn node_scripts_pass_eslint() {
-    let check = "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*js";
+    let check =
+        "node node_modules/eslint/bin/eslint.js --max-warnings=0 sources/*/*js releases/*js";
     lint("eslint", "package.json", NPM_INSTALL, check);
 }
