@@ -61,6 +61,10 @@ replays! {
     long_mariadb_11_checkpoint_passes_unsynced_writes: MARIADB_11_CHECKPOINT,
     long_pysyncobj_loses_committed_entries: PYSYNCOBJ_JOURNAL,
     long_redis_manifest_precedes_the_fsync_of_the_old_file: REDIS_MANIFEST,
+    long_diskcache_transaction_removes_the_old_value: DISKCACHE_TRANSACTION,
+    long_diskcache_read_misses_a_replaced_value: DISKCACHE_READ,
+    long_dramatiq_lost_reply_strands_messages: DRAMATIQ_FETCH,
+    long_lmdb_read_reports_false_corruption: LMDB_READ,
 }
 
 const GIT_FOOTER: Bug = Bug {
@@ -143,6 +147,53 @@ const REDIS_MANIFEST: Bug = Bug {
     property: "exit",
     message: "the truncated file is not the last file",
     control: |redis| redis.with("everysec", "always"),
+};
+
+const DISKCACHE_TRANSACTION: Bug = Bug {
+    test: "diskcache",
+    scenario: "diskcache-transaction.ron",
+    packages: &["diskcache-5.6.4"],
+    trigger: identity,
+    property: "linearizability",
+    message: "get a returned null",
+    control: |diskcache| {
+        diskcache.with_edit(
+            "diskcache-transaction.ron",
+            r#"Cas("a", Some(1), 2)"#,
+            r#"Put("a", 2)"#,
+        )
+    },
+};
+
+const DISKCACHE_READ: Bug = Bug {
+    scenario: "diskcache-read.ron",
+    control: |diskcache| diskcache.with(r#"LOCKED_READS = """#, r#"LOCKED_READS = "1""#),
+    ..DISKCACHE_TRANSACTION
+};
+
+const DRAMATIQ_FETCH: Bug = Bug {
+    test: "dramatiq",
+    scenario: "dramatiq.ron",
+    packages: &["dramatiq-2.2.1", "redis-8.8.0"],
+    trigger: identity,
+    property: "lost element",
+    message: "added 57 and nothing removed it",
+    // The worker restarts after the reset.
+    control: |dramatiq| {
+        let with_kill = "effect_us: 0))), (at_us: 3500000, for_us: 100000, kind: Kill([3])),";
+        dramatiq.with_edit("dramatiq.ron", "effect_us: 0))),", with_kill)
+    },
+};
+
+const LMDB_READ: Bug = Bug {
+    test: "lmdb",
+    scenario: "lmdb.ron",
+    packages: &["lmdb-3.1.0"],
+    trigger: identity,
+    property: "forbidden log",
+    message: "mdb_get: MDB_CORRUPTED",
+    // A single commit leaves the reader's meta page unchanged.
+    control: |lmdb| lmdb.with_edit("lmdb.ron", "Append(0, 3)", "Read(0)"),
 };
 
 #[test]
