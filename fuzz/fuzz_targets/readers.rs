@@ -5,4 +5,5 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     programs::fuzz::history(data);
     programs::fuzz::test_file(data);
     programs::fuzz::reply(data);
+    programs::fuzz::image(data);
 });

@@ -29,6 +29,7 @@
 //! | To | Use |
 //! | --- | --- |
 //! | Set a program's arguments, environment and initial files | [`Program`] |
+//! | Run a container image instead of a program of the host | [`Program::image`] |
 //! | Choose the requests and their checker | A workload of [`operations`] |
 //! | Send them to a server | [`Program::serving`], with RESP, HTTP or a [`protocol`] of your own |
 //! | Send them through a real client library | [`Program::client`] |
@@ -54,6 +55,7 @@ mod config;
 pub mod exec;
 mod history;
 mod host;
+mod image;
 mod instance;
 mod launch;
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
@@ -72,7 +74,7 @@ pub use self::{
 /// The fuzz targets of the readers of users' input.
 #[doc(hidden)]
 pub mod fuzz {
-    pub use crate::cli::fuzz::{history, reply, test_file};
+    pub use crate::cli::fuzz::{history, image, reply, test_file};
 }
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.

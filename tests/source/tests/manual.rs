@@ -95,7 +95,9 @@ fn orrery_sim_page_lists_exactly_the_keys_of_the_schema() {
     let fields = fields.filter(|field| !field.starts_with("fn "));
     let keys = BTreeSet::from_iter(fields.filter_map(|field| Some(field.split_once(':')?.0)));
 
-    let page = read("docs/reference/orrery-sim.md") + &read("docs/reference/applications.md");
+    let page = ["orrery-sim", "applications", "images"]
+        .map(|name| read(&format!("docs/reference/{name}.md")))
+        .join("\n");
     let tables = page.split("\n\n").filter(|block| block.starts_with("| Key |"));
     let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
     let spans = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));

@@ -1,4 +1,4 @@
-//! The parts of a volume that only an emulated kernel uses: times, space, quotas and named pipes.
+//! The parts of a volume that only an emulated kernel uses: times, owners, space, quotas and named pipes.
 
 #![allow(clippy::missing_errors_doc, reason = "they are those of the system calls")]
 
@@ -8,7 +8,8 @@ use super::{
     inode::Inode,
     names::FileId,
     quota::Quota,
-    tree::{InodeKind, InodeStatus, InodeTimes},
+    state::State,
+    status::{InodeKind, InodeStatus, InodeTimes, Owner},
     volume::Volume,
     write_back::WriteBack,
 };
@@ -50,6 +51,11 @@ impl Volume {
         self.read(|tree| tree.link(original, link))
     }
 
+    /// Like [`install_inode`](Self::install_inode), for the removal of a path with all that it holds.
+    pub fn install_removal(&self, path: &str) -> io::Result<()> {
+        self.read(|tree| tree.remove_all(path))
+    }
+
     /// Makes all names and contents durable, as an idle minute does.
     pub fn settle(&self) {
         if let Some(tree) = &mut self.lock().tree {
@@ -79,6 +85,17 @@ impl Volume {
         self.lock().overflow.get().cloned()
     }
 
+    /// Returns the paths of the files and the directories whose fsync would change what is durable.
+    pub fn unsynced_paths(&self) -> Vec<String> {
+        self.read(|tree| {
+            let State { names, files, .. } = &tree.disk;
+            let directories = names.unsynced_directories();
+            let is_unsynced = |id| directories.contains(id) || !files[id].content.is_synced();
+            let unsynced = names.current().iter().filter(|(_, id)| is_unsynced(id));
+            unsynced.map(|(path, _)| path.clone()).collect()
+        })
+    }
+
     /// Returns the number of bytes in use, without holes.
     pub fn used_bytes(&self) -> u64 {
         self.read(|tree| tree.disk.used_bytes() - tree.disk.hole_bytes())
@@ -98,6 +115,11 @@ impl Volume {
         self.read(|tree| tree.attributes(FileId(status.number)).times)
     }
 
+    /// Returns the owner of such an inode, if it has been given one.
+    pub fn owner(&self, status: &InodeStatus) -> Option<Owner> {
+        self.read(|tree| tree.attributes(FileId(status.number)).owner)
+    }
+
     /// Returns whether such an inode is a named pipe.
     pub fn is_fifo(&self, status: &InodeStatus) -> bool {
         self.read(|tree| tree.attributes(FileId(status.number)).is_fifo)
@@ -115,6 +137,11 @@ impl Inode {
         self.read(|tree| update(&mut tree.attributes(self.id).times, self.volume().wall_clock()))
     }
 
+    /// Sets its owner, which the volume does not enforce.
+    pub fn set_owner(&self, owner: Owner) -> io::Result<()> {
+        self.read(|tree| tree.attributes(self.id).owner = Some(owner))
+    }
+
     /// Makes a new file a named pipe.
     pub fn make_fifo(&self) -> io::Result<()> {
         self.read(|tree| tree.attributes(self.id).is_fifo = true)
@@ -122,11 +149,18 @@ impl Inode {
 
     /// Reserves the space for its first `length` bytes, so that writes to those succeed on a full disk.
     pub fn reserve(&self, length: u64) -> io::Result<()> {
-        self.read(|tree| tree.disk.reserve(self.id, length))?
+        self.read(|tree| {
+            tree.take_contents(self.id)?;
+            tree.disk.reserve(self.id, length)
+        })?
     }
 
     /// Returns the ranges between its holes, in ascending order. All other bytes are zeros.
     pub fn stored_ranges(&self) -> io::Result<Vec<Range<u64>>> {
+        if let Some(origin) = self.read(|tree| tree.file_origin(self.id))? {
+            return Ok(std::iter::once(0..origin.length).collect());
+        }
+
         let ranges = self.read(|tree| tree.disk.content(self.id).cache().stored_ranges())?;
         Ok(ranges.into_iter().map(|range| range.start as u64..range.end as u64).collect())
     }

@@ -12,7 +12,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::{
     names::FileId,
     operation::FileOperation,
-    tree::{InodeKind, InodeStatus, Tree},
+    status::{InodeKind, InodeStatus},
+    tree::Tree,
     volume::{FileLock, Volume, VolumeFault},
 };
 
@@ -107,7 +108,7 @@ impl Volume {
 
     /// Describes a file or a directory.
     pub fn status(&self, path: &str) -> io::Result<InodeStatus> {
-        self.read(|tree| Ok(tree.status(tree.find(path)?)))
+        self.read(|tree| tree.find(path).map(|id| tree.status(id)))
     }
 
     /// Lists a directory in an order that the seed chooses, because that of a real one is arbitrary.
@@ -239,7 +240,7 @@ impl Inode {
 
     /// Returns its length in bytes.
     pub fn length(&self) -> io::Result<u64> {
-        self.read(|tree| tree.disk.content(self.id).file_length() as u64)
+        self.read(|tree| tree.file_length(self.id))
     }
 
     /// Sets its permission bits.
@@ -253,7 +254,7 @@ impl Inode {
             if tree.is_directory(self.id) {
                 return Err(ErrorKind::IsADirectory.into());
             }
-            Ok(tree.disk.read(self.id, at, buffer))
+            tree.read(self.id, at, buffer)
         })?
     }
 

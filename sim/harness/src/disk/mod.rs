@@ -79,6 +79,8 @@
 //! - *A slow disk* ([`Disk::set_latency_us`]). The simulation reads the latency, and delays each fsync by it.
 
 pub(crate) mod activity;
+pub(crate) mod base;
+mod base_lookup;
 mod content;
 pub(crate) mod crash_points;
 mod damage;
@@ -95,6 +97,7 @@ mod quota;
 mod sector;
 mod sparse;
 mod state;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tree;

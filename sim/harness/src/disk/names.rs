@@ -57,6 +57,8 @@ pub(super) struct Names {
     durable: BTreeMap<String, FileId>,
     /// The operations since the last directory fsync, in order.
     changes: Vec<Unsynced>,
+    /// For each file of a base that has several names, the number of those that are only in the base so far.
+    pub(super) untaken: BTreeMap<FileId, u32>,
 }
 
 impl Names {
@@ -91,7 +93,11 @@ impl Names {
     /// Returns the files that have a name, or could regain one after a power failure.
     pub(super) fn referenced(&self) -> BTreeSet<FileId> {
         let named = self.current.values().chain(self.durable.values()).copied();
-        named.chain(self.changes.iter().filter_map(|unsynced| unsynced.file)).collect()
+        let in_base = self.untaken.iter().filter(|(_, count)| **count > 0).map(|(id, _)| *id);
+        named
+            .chain(in_base)
+            .chain(self.changes.iter().filter_map(|unsynced| unsynced.file))
+            .collect()
     }
 
     fn change(&mut self, change: Change) {
@@ -109,6 +115,11 @@ impl Names {
     /// Returns the number of operations that are not durable.
     pub(super) fn unsynced(&self) -> usize {
         self.changes.len()
+    }
+
+    /// Returns the directories that those operations concern.
+    pub(super) fn unsynced_directories(&self) -> BTreeSet<FileId> {
+        self.changes.iter().flat_map(|unsynced| unsynced.directories).flatten().collect()
     }
 
     /// Describes the operations that are not durable, oldest first.
@@ -135,6 +146,18 @@ impl Names {
 
     pub(super) fn link(&mut self, name: &str, id: FileId) {
         self.change(Change::Create(name.to_string(), id));
+    }
+
+    /// Adds an entry to a directory as if it had always been there. The directory may have another path after a power failure.
+    pub(super) fn link_durably(&mut self, directory: FileId, path: &str, id: FileId) {
+        self.current.insert(path.into(), id);
+
+        let parent = parent_of(path);
+        let likely = self.durable.get_key_value(parent);
+        let found = likely.into_iter().chain(&self.durable).find(|(_, other)| **other == directory);
+        if let Some((durable_parent, _)) = found {
+            self.durable.insert(format!("{durable_parent}{}", &path[parent.len()..]), id);
+        }
     }
 
     pub(super) fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {

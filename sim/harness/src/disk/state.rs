@@ -1,6 +1,11 @@
 //! The state of a host's disk, and its file operations.
 
-use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    io,
+    ops::Range,
+    sync::Arc,
+};
 
 use super::{
     content::{Content, WriteFault},
@@ -189,10 +194,17 @@ impl State {
 
         let id = FileId(self.next);
         self.next += 1;
-        let content = Content::new(self.sector_bytes);
-        self.files.insert(id, Inode { content, handles: Arc::default(), reserved: 0 });
+        self.add_inode(id);
         self.names.link(name, id);
         Ok(id)
+    }
+
+    /// Adds an empty inode without a name. Returns false if the id is in use.
+    pub(super) fn add_inode(&mut self, id: FileId) -> bool {
+        let Entry::Vacant(place) = self.files.entry(id) else { return false };
+        let content = Content::new(self.sector_bytes);
+        place.insert(Inode { content, handles: Arc::default(), reserved: 0 });
+        true
     }
 
     /// Returns the length that a file can reach with the sectors that it has, and all free ones.

@@ -9,64 +9,16 @@ use std::{
 };
 
 use super::{
+    base::{Base, Origin},
     names::{FileId, parent_of},
     quota::{Quota, beyond_limit},
     state::State,
+    status::{InodeKind, InodeStatus, InodeTimes, Owner},
     write_back::WriteBack,
 };
 
 const SECTOR_BYTES: usize = 512;
 const MAX_NAME_BYTES: usize = 255;
-
-/// The kind of an inode.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum InodeKind {
-    /// A regular file.
-    File,
-    /// A directory.
-    Directory,
-    /// A symbolic link, with its target.
-    Symlink(String),
-    /// The address of a Unix socket.
-    Socket,
-}
-
-/// What `stat` reports of an inode.
-#[derive(Clone, Debug)]
-pub struct InodeStatus {
-    /// The inode's number.
-    pub number: u64,
-    /// Its kind.
-    pub kind: InodeKind,
-    /// Its length in bytes.
-    pub length: u64,
-    /// The number of its names.
-    pub links: u64,
-    /// Its permission bits, which the volume does not enforce.
-    pub mode: u32,
-    /// The time of its last change, in microseconds since the Unix epoch.
-    pub modified_us: u64,
-}
-
-/// The times of an inode, in nanoseconds since the Unix epoch.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct InodeTimes {
-    /// That of its last read.
-    pub accessed: i64,
-    /// That of the last change to its contents.
-    pub modified: i64,
-    /// That of the last change to its contents or its attributes.
-    pub changed: i64,
-}
-
-impl InodeTimes {
-    /// Notes a change to the contents.
-    pub fn modify(&mut self, now: i64) {
-        self.modified = now;
-        self.changed = now;
-    }
-}
 
 /// The parts of an inode that no crash changes.
 #[derive(Clone)]
@@ -75,15 +27,18 @@ pub(super) struct Attributes {
     /// The latest name that it was given, for stories.
     pub(super) name: String,
     pub(super) mode: u32,
+    pub(super) owner: Option<Owner>,
     pub(super) times: InodeTimes,
     /// Whether it is a named pipe. The disk stores that as an empty file.
     pub(super) is_fifo: bool,
-    has_been_linked: bool,
+    pub(super) has_been_linked: bool,
+    pub(super) origin: Option<Origin>,
 }
 
 pub(super) struct Tree {
     pub(super) disk: State,
-    attributes: BTreeMap<FileId, Attributes>,
+    pub(super) attributes: BTreeMap<FileId, Attributes>,
+    pub(super) base: Option<Base>,
     /// An upper bound on the bytes in all files.
     stored_bytes: u64,
     pub(super) write_back: Option<WriteBack>,
@@ -96,8 +51,13 @@ fn is_within(path: &str, directory: &str) -> bool {
 impl Tree {
     pub(super) fn new() -> Self {
         let disk = State::new(SECTOR_BYTES);
-        let mut tree =
-            Self { disk, attributes: BTreeMap::new(), stored_bytes: 0, write_back: None };
+        let mut tree = Self {
+            disk,
+            attributes: BTreeMap::new(),
+            base: None,
+            stored_bytes: 0,
+            write_back: None,
+        };
         tree.insert("", InodeKind::Directory, 0).expect("a new disk has space");
         tree.disk.names.sync();
         tree
@@ -108,6 +68,7 @@ impl Tree {
         Self {
             disk: self.disk.copy(),
             attributes: self.attributes.clone(),
+            base: self.base.clone(),
             stored_bytes: self.stored_bytes,
             write_back: self.write_back.clone(),
         }
@@ -121,14 +82,14 @@ impl Tree {
         self.attributes[&id].kind == InodeKind::Directory
     }
 
-    pub(super) fn find(&self, path: &str) -> io::Result<FileId> {
+    pub(super) fn find(&mut self, path: &str) -> io::Result<FileId> {
         self.disk.names.get(path).or_else(|missing| {
             self.check_parent(path)?;
-            Err(missing)
+            self.take_entry(path).ok_or(missing)
         })
     }
 
-    fn check_parent(&self, path: &str) -> io::Result<()> {
+    fn check_parent(&mut self, path: &str) -> io::Result<()> {
         if path.is_empty() {
             return Ok(());
         }
@@ -139,7 +100,8 @@ impl Tree {
                 format_args!("{max_depth} levels"),
             ));
         }
-        if !self.is_directory(self.find(parent_of(path))?) {
+        let parent = self.find(parent_of(path))?;
+        if !self.is_directory(parent) {
             return Err(ErrorKind::NotADirectory.into());
         }
         if path.rsplit('/').next().is_some_and(|name| name.len() > MAX_NAME_BYTES) {
@@ -149,27 +111,39 @@ impl Tree {
         Ok(())
     }
 
-    fn check_available(&self, path: &str) -> io::Result<()> {
+    fn check_available(&mut self, path: &str) -> io::Result<()> {
         self.check_parent(path)?;
-        if self.disk.names.get(path).is_ok() {
+        if self.disk.names.get(path).is_ok() || self.take_entry(path).is_some() {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        if self.disk.names.current().len() > self.disk.quota.max_entries {
+        if self.disk.names.current().len() > self.max_entries() {
             return Err(self.disk.quota.too_many_entries(path));
         }
         Ok(())
     }
 
+    /// Returns the limit on its names. Those of a base do not count.
+    fn max_entries(&self) -> usize {
+        self.disk.quota.max_entries + self.base.as_ref().map_or(0, |base| base.taken_count)
+    }
+
+    pub(super) fn file_length(&self, id: FileId) -> u64 {
+        match self.file_origin(id) {
+            Some(origin) => origin.length,
+            None => self.disk.files[&id].content.file_length() as u64,
+        }
+    }
+
     pub(super) fn status(&self, id: FileId) -> InodeStatus {
         let Attributes { kind, mode, times, .. } = &self.attributes[&id];
         let length = match kind {
-            InodeKind::Symlink(target) => target.len(),
-            _ => self.disk.files[&id].content.file_length(),
+            InodeKind::Symlink(target) => target.len() as u64,
+            _ => self.file_length(id),
         };
         InodeStatus {
             number: id.0,
             kind: kind.clone(),
-            length: length as u64,
+            length,
             links: self.links(id),
             mode: *mode,
             modified_us: times.modified.max(0).unsigned_abs() / 1_000,
@@ -179,17 +153,20 @@ impl Tree {
     /// Returns the number of an inode's names. Each component of a path needs it, so the usual case takes no search.
     fn links(&self, id: FileId) -> u64 {
         if self.attributes[&id].has_been_linked {
-            self.disk.names.current().values().filter(|other| **other == id).count() as u64
+            let names = self.disk.names.current().values().filter(|other| **other == id);
+            names.count() as u64 + u64::from(self.disk.names.untaken.get(&id).copied().unwrap_or(0))
         } else {
             self.current_name(id).is_some().into()
         }
     }
 
     /// Lists the names in a directory, sorted.
-    pub(super) fn list(&self, path: &str) -> io::Result<Vec<(String, FileId)>> {
-        if !self.is_directory(self.find(path)?) {
+    pub(super) fn list(&mut self, path: &str) -> io::Result<Vec<(String, FileId)>> {
+        let directory = self.find(path)?;
+        if !self.is_directory(directory) {
             return Err(ErrorKind::NotADirectory.into());
         }
+        self.take_entries(path, directory);
 
         let mut entries = Vec::new();
         for (other, id) in self.disk.names.starting_with(path) {
@@ -202,7 +179,7 @@ impl Tree {
 
     pub(super) fn create(&mut self, path: &str, kind: InodeKind, now: i64) -> io::Result<FileId> {
         self.check_available(path)?;
-        if self.disk.files.len() > 2 * self.disk.quota.max_entries {
+        if self.disk.files.len() > 2 * self.max_entries() {
             self.reclaim();
         }
         self.insert(path, kind, now)
@@ -219,9 +196,11 @@ impl Tree {
                 kind,
                 name: path.into(),
                 mode,
+                owner: None,
                 times,
                 is_fifo: false,
                 has_been_linked: false,
+                origin: None,
             },
         );
         Ok(id)
@@ -258,7 +237,8 @@ impl Tree {
     }
 
     pub(super) fn remove_file(&mut self, path: &str) -> io::Result<()> {
-        if self.is_directory(self.find(path)?) {
+        let id = self.find(path)?;
+        if self.is_directory(id) {
             return Err(ErrorKind::IsADirectory.into());
         }
         self.commit_resize();
@@ -274,6 +254,15 @@ impl Tree {
         }
         self.commit_resize();
         self.disk.names.remove(path)
+    }
+
+    /// Removes a path with all that it holds.
+    pub(super) fn remove_all(&mut self, path: &str) -> io::Result<()> {
+        let Ok(entries) = self.list(path) else { return self.remove_file(path) };
+        for (name, _) in entries {
+            self.remove_all(&format!("{path}/{name}"))?;
+        }
+        self.remove_directory(path)
     }
 
     pub(super) fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {
@@ -316,11 +305,18 @@ impl Tree {
     }
 
     pub(super) fn write(&mut self, id: FileId, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let quota = self.disk.quota;
         let end = at.saturating_add(bytes.len() as u64);
-        quota.check_length(end)?;
+        self.disk.quota.check_length(end)?;
+        self.take_contents(id)?;
 
-        let growth = self.disk.growth(id, &(at as usize..end as usize));
+        self.add_stored_bytes(id, self.disk.growth(id, &(at as usize..end as usize)))?;
+        self.mark_dirty(id);
+        self.disk.write(id, at, bytes)
+    }
+
+    /// Counts further data of a file, unless that exceeds the quota.
+    pub(super) fn add_stored_bytes(&mut self, id: FileId, growth: u64) -> io::Result<()> {
+        let quota = self.disk.quota;
         if self.stored_bytes + growth > quota.max_stored_bytes {
             self.reclaim();
         }
@@ -329,8 +325,7 @@ impl Tree {
         }
 
         self.stored_bytes += growth;
-        self.mark_dirty(id);
-        self.disk.write(id, at, bytes)
+        Ok(())
     }
 
     fn too_much_data(&self, written: FileId) -> io::Error {
@@ -344,6 +339,7 @@ impl Tree {
 
     pub(super) fn set_len(&mut self, id: FileId, length: u64) -> io::Result<()> {
         self.disk.quota.check_length(length)?;
+        self.take_contents(id)?;
         if let Some(write_back) = &mut self.write_back
             && self.disk.content(id).file_length() as u64 != length
         {

@@ -220,6 +220,12 @@ impl Checks {
         self.roles.iter().filter_map(fingerprint).collect()
     }
 
+    /// Returns the name of each role that runs an image, and the digest of that.
+    pub(crate) fn images(&self) -> Vec<(String, String)> {
+        let image = |role: &RoleOptions| Some((role.name.clone(), role.duties.image.clone()?));
+        self.roles.iter().filter_map(image).collect()
+    }
+
     /// Returns whether requests and faults wait until all nodes are ready.
     pub(crate) fn has_start_up(&self) -> bool {
         self.roles.iter().any(|role| role.duties.needs_start_up())

@@ -7,6 +7,7 @@
 )]
 
 use std::{
+    any::Any,
     cell::{Cell, RefCell},
     collections::{BTreeMap, VecDeque},
     future::poll_fn,
@@ -167,6 +168,8 @@ pub(crate) struct RunLink {
     pub(crate) phase: Cell<Phase>,
     /// The work of the programs so far, in system calls.
     pub(crate) cost: Cell<u64>,
+    /// The values that the guests of all nodes share.
+    pub(crate) guest_memory: RefCell<Vec<Rc<dyn Any>>>,
 }
 
 /// An administrative step for the test's code.

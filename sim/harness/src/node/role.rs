@@ -107,7 +107,7 @@ impl RoleOptions {
     }
 
     pub(crate) fn size(&self, nodes: u32) -> RoleSize {
-        RoleSize { name: self.name.clone(), nodes, spares: self.spares }
+        RoleSize::new(&self.name, nodes, self.spares)
     }
 
     /// Describes the options, so that the shards of a sweep can be compared.
@@ -166,6 +166,15 @@ impl RoleOptions {
     }
 }
 
+/// Returns the topology of a test's roles with some sizes.
+pub(crate) fn topology_of(roles: &[RoleOptions], sizes: &[RoleSize]) -> Topology {
+    let mut sizes = sizes.to_vec();
+    for (size, role) in sizes.iter_mut().zip(roles) {
+        size.host_names.clone_from(&role.duties.host_names);
+    }
+    Topology(sizes)
+}
+
 /// Checks the roles of a test.
 pub(crate) fn validate(roles: &[RoleOptions]) -> Validation {
     for role in roles {
@@ -176,7 +185,8 @@ pub(crate) fn validate(roles: &[RoleOptions]) -> Validation {
         return invalid("the cluster has no nodes; add a `role` or a `host`".to_string());
     }
 
-    let largest = Topology(roles.iter().map(|role| role.size(*role.sizes.end())).collect());
+    let sizes: Vec<_> = roles.iter().map(|role| role.size(*role.sizes.end())).collect();
+    let largest = topology_of(roles, &sizes);
     let names = largest.names();
     within("the number of hosts, with spares and clients,", names.len(), 1..=MAX_HOSTS as usize)?;
 

@@ -6,8 +6,11 @@ use derive_where::derive_where;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
-    boxed_spec::BoxedRequest, checks::Checks, layout::Layout, membership::AdminStep,
-    role::MAX_HOSTS,
+    boxed_spec::BoxedRequest,
+    checks::Checks,
+    layout::Layout,
+    membership::AdminStep,
+    role::{MAX_HOSTS, topology_of},
 };
 use crate::{
     input::{
@@ -158,6 +161,9 @@ pub(crate) struct Cluster {
     /// The name and the fingerprint of each role that runs a program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) programs: Vec<(String, String)>,
+    /// The name of each role that runs an image, and the digest of that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) images: Vec<(String, String)>,
     /// The number of the order in which the threads of programs run. The seed's own is 0.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) thread_order: u64,
@@ -229,6 +235,7 @@ impl Cluster {
             awaits_tests: false,
             is_probe: false,
             programs: checks.fingerprints(),
+            images: checks.images(),
             thread_order: 0,
             wait_loops: checks.wait_loops.clone(),
             host_reads: None,
@@ -249,7 +256,7 @@ impl Cluster {
         let topology = if self.roles.is_empty() {
             Topology::plain(self.nodes)
         } else {
-            Topology(self.roles.clone())
+            topology_of(&self.checks.roles, &self.roles)
         };
         Layout { roles: &self.checks.roles, topology, entry_role: self.checks.entry_role() }
     }
@@ -316,7 +323,7 @@ impl Setup for Cluster {
     }
 
     fn node_names(&self) -> Vec<String> {
-        Topology(self.roles.clone()).names()
+        topology_of(&self.checks.roles, &self.roles).names()
     }
 
     fn client_hosts(&self) -> Range<u32> {

@@ -193,6 +193,12 @@ pub struct Duties {
     pub has_no_server: bool,
     /// The names of its requests, if it takes any.
     pub vocabulary: Option<Arc<dyn Vocabulary>>,
+    /// The names of its nodes, unless those are its own with a number.
+    pub host_names: Vec<String>,
+    /// The digest of its image, if it has one.
+    pub image: Option<String>,
+    /// What its description alone shows that no run checks.
+    pub gaps: Vec<String>,
 }
 
 impl Duties {

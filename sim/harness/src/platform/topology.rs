@@ -19,9 +19,16 @@ pub(crate) struct RoleSize {
     pub(crate) nodes: u32,
     #[serde(default)]
     pub(crate) spares: u32,
+    /// The names of its nodes, if the test has chosen them.
+    #[serde(skip)]
+    pub(crate) host_names: Vec<String>,
 }
 
 impl RoleSize {
+    pub(crate) fn new(name: &str, nodes: u32, spares: u32) -> Self {
+        Self { name: name.into(), nodes, spares, host_names: Vec::new() }
+    }
+
     pub(crate) fn hosts(&self) -> u32 {
         self.nodes.saturating_add(self.spares)
     }
@@ -34,7 +41,7 @@ pub(crate) struct Topology(pub(crate) Vec<RoleSize>);
 impl Topology {
     /// Creates the topology of a cluster that has only the default role.
     pub(crate) fn plain(nodes: u32) -> Self {
-        Self(vec![RoleSize { name: DEFAULT_ROLE.into(), nodes, spares: 0 }])
+        Self(vec![RoleSize::new(DEFAULT_ROLE, nodes, 0)])
     }
 
     /// Returns the nodes of a role, with its spares.
@@ -69,7 +76,9 @@ impl Topology {
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names = Vec::new();
         for role in &self.0 {
-            if role.hosts() == 1 && role.name != DEFAULT_ROLE {
+            if role.host_names.len() == role.hosts() as usize {
+                names.extend_from_slice(&role.host_names);
+            } else if role.hosts() == 1 && role.name != DEFAULT_ROLE {
                 names.push(role.name.clone());
             } else {
                 names.extend((1..=role.hosts()).map(|number| format!("{}{number}", role.name)));
@@ -103,8 +112,7 @@ mod tests {
 
     #[test]
     fn names_resolve_to_the_nodes_that_have_them() {
-        let role = |name: &str, nodes, spares| RoleSize { name: name.into(), nodes, spares };
-        let topology = Topology(vec![role("bucket", 1, 0), role("broker", 2, 1)]);
+        let topology = Topology(vec![RoleSize::new("bucket", 1, 0), RoleSize::new("broker", 2, 1)]);
         assert_eq!(topology.names(), ["bucket", "broker1", "broker2", "broker3"]);
 
         for (node, name) in (1..).zip(topology.names()) {

@@ -62,6 +62,16 @@ impl Simulation {
             )));
         }
 
+        // A compose file is a test as it stands, so only a sweep shows whether its programs have assertions.
+        let has_checks = self.checks.vocabulary().is_some()
+            || self.checks.tasks().any(|task| !is_action(&task))
+            || outcomes::assertions(tally).next().is_some();
+        if !has_checks && !self.checks.images().is_empty() {
+            return Err(invalid(format!(
+                "there is no verdict, because no program has made an assertion in {seeds}, and nothing else is checked"
+            )));
+        }
+
         let unreached =
             Vec::from_iter(outcomes::assertions(tally).filter(|(_, count)| *count == 0));
         if unreached.is_empty() {

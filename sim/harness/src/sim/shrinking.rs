@@ -89,6 +89,7 @@ impl Simulation {
     ) -> Result<String, Box<Failure>> {
         // The file comes first: its name then depends only on the plan, and a program may list the directory that gains it.
         plan.cluster.programs = self.checks.fingerprints();
+        plan.cluster.images = self.checks.images();
         let path = self.output.save(&plan, violation, directory)?;
         self.policy().replay_saved(runner, plan, &path)
     }

@@ -455,7 +455,9 @@ impl Simulation {
 
     pub(super) fn summary(&self, regressions: &Regressions, swept: SweepResult) -> Summary {
         let tally = &swept.tally;
-        let mut gaps = self.gaps_of_the_machine(tally);
+        let roles = self.checks.roles.iter();
+        let mut gaps: Vec<String> = roles.flat_map(|role| &role.duties.gaps).cloned().collect();
+        gaps.extend(self.gaps_of_the_machine(tally));
         gaps.extend(self.gaps_of_programs(tally));
         gaps.extend(self.gaps_of_the_checks(tally));
         gaps.extend(self.gaps_of_the_world(tally));

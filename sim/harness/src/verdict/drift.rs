@@ -121,11 +121,22 @@ pub(crate) fn changed_programs(plan: &Plan) -> Vec<String> {
     let mut fingerprints = plan.cluster.checks.fingerprints();
     fingerprints.retain(|it| !plan.cluster.programs.contains(it));
 
-    Vec::from_iter(fingerprints.iter().map(|(role, _)| {
-        format!(
-            "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
-        )
-    }))
+    let images = plan.cluster.checks.images();
+    let describe = |(role, _): &(String, String)| {
+        let saved = plan.cluster.images.iter().find(|(other, _)| other == role);
+        match saved.filter(|saved| !images.contains(saved)) {
+            Some((_, digest)) => one_line(&format!(
+                "The scenario was saved with another image of {role}, {digest}, so the run may differ."
+            )),
+            None if saved.is_some() => format!(
+                "The settings of {role}, or the host's files that it mounts, differ from those that the scenario was saved with, so the run may too."
+            ),
+            None => format!(
+                "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
+            ),
+        }
+    };
+    fingerprints.iter().map(describe).collect()
 }
 
 fn changed_files(plan: &Plan) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use crate::{
-    disk::{tree::InodeKind, volume::Volume},
+    disk::{status::InodeKind, volume::Volume},
     node::{adapter::Adapter, scenario::Cluster},
     world::World,
 };

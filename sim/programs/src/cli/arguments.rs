@@ -40,7 +40,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "NAME", default_value = "shell")]
         example: Example,
     },
-    /// Write a commented test, and the small Python program that it runs.
+    /// Write a commented test: for a compose file, or with a small program that it runs.
     Init {
         /// The directory, which is created if it is missing.
         #[arg(default_value = ".")]
@@ -48,6 +48,9 @@ pub(super) enum Command {
         /// The example to write.
         #[arg(long, value_name = "NAME", default_value = "counter")]
         example: Example,
+        /// Write orrery.toml for this compose file, instead of an example.
+        #[arg(long, value_name = "FILE", conflicts_with = "example")]
+        from: Option<PathBuf>,
     },
     /// Start the cluster without faults, and report whether it serves, repeats, and was refused anything.
     Doctor(Test),
@@ -77,7 +80,7 @@ pub(super) enum Command {
         #[arg(required = true)]
         shards: Vec<PathBuf>,
     },
-    /// Run one command on a simulated node, in a copy of the current directory.
+    /// Run one command on a simulated node, in a copy of the current directory or in an image.
     ///
     /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or exceeds a limit, and with 2 if
     /// it cannot start. `cargo test` and `go test` build once on this machine, and only their test programs are simulated.
@@ -115,7 +118,7 @@ pub(super) enum Example {
 
 #[derive(Args)]
 pub(super) struct Test {
-    /// The TOML file of the test.
+    /// The TOML file of the test, or a compose file.
     pub(super) file: PathBuf,
     /// The directory of saved failures and their reports [default: as the file sets it].
     #[arg(long, value_name = "DIR")]
@@ -207,8 +210,23 @@ pub(super) struct Exec {
     /// Also print what is not checked each time that it occurs, and the hash of each run and printed call.
     #[arg(long, short)]
     pub(super) verbose: bool,
-    /// The program and its arguments.
-    #[arg(required = true, trailing_var_arg = true)]
+    /// Run in this image, which sees nothing of the host: a name such as debian:13, or the path of an archive or a layout.
+    #[arg(long, value_name = "IMAGE", conflicts_with_all = ["read_only", "only"])]
+    pub(super) image: Option<String>,
+    /// Show a file or a directory at a path in the image. Changes stay in the simulation.
+    #[arg(long, value_name = "SOURCE:PATH[:ro]", requires = "image")]
+    pub(super) mount: Vec<String>,
+    /// Run this in place of the image's entrypoint, or nothing if it is empty.
+    #[arg(long, value_name = "PROGRAM", requires = "image")]
+    pub(super) entrypoint: Option<String>,
+    /// Run as this user of the image.
+    #[arg(long, value_name = "USER[:GROUP]", requires = "image")]
+    pub(super) user: Option<String>,
+    /// Start in this directory of the image.
+    #[arg(long, value_name = "PATH", requires = "image")]
+    pub(super) workdir: Option<String>,
+    /// The program and its arguments. They follow the entrypoint of an image, which may have a default.
+    #[arg(required_unless_present = "image", trailing_var_arg = true)]
     pub(super) command: Vec<String>,
 }
 

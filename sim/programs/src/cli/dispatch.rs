@@ -7,7 +7,7 @@ use harness::arguments::Command as SimCommand;
 
 use super::{
     arguments::{Cli, Command},
-    check, demo, exec, init, manual, simulate,
+    check, demo, exec, init, init_from, manual, simulate,
 };
 
 /// Runs `orrery-sim` with the arguments of the process.
@@ -24,7 +24,12 @@ fn run(command: Command) -> Result<ExitCode, String> {
     let succeeded = |()| ExitCode::SUCCESS;
     match command {
         Command::Demo { directory, example } => demo::run(&directory, example),
-        Command::Init { directory, example } => init::run(&directory, example).map(succeeded),
+        Command::Init { directory, from: Some(compose), .. } => {
+            init_from::run(&directory, &compose).map(succeeded)
+        }
+        Command::Init { directory, example, from: None } => {
+            init::run(&directory, example).map(succeeded)
+        }
         Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
         Command::Run(run) => simulate::run(run, simulate::PROGRAM),
         Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),

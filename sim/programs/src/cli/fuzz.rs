@@ -11,6 +11,7 @@ use crate::{
     config,
     exec::schedule::Schedule,
     history::{self, Options},
+    image,
     operations::{KeyValue, choice::WorkloadName},
     protocol::{Decoded, Exchange, HttpBuilder, HttpRequest, JsonLines, Protocol, RespBuilder},
     text,
@@ -46,9 +47,21 @@ pub fn test_file(bytes: &[u8]) -> bool {
     if let Err(error) = Schedule::parse(&text) {
         assert_is_text(&error);
     }
-    config::parse(Path::new("/nonexistent/test.toml"), &text)
+    config::parse_without_images(Path::new("/nonexistent/test.toml"), &text)
         .inspect_err(|error| assert_is_text(error))
         .is_ok()
+}
+
+/// Reads the bytes as the archive of an image, as one layer, and as the output of Compose, and stores nothing. Returns whether
+/// they are any of these.
+pub fn image(bytes: &[u8]) -> bool {
+    let [archive, layer] = image::import::read_in_memory(bytes);
+    let results = [archive, layer, config::ComposeDocument::parse(bytes, &[]).map(drop)];
+
+    for error in results.iter().filter_map(|result| result.as_ref().err()) {
+        assert_is_text(error);
+    }
+    results.iter().any(Result::is_ok)
 }
 
 static PROTOCOLS: LazyLock<[Box<dyn Protocol<Workload = KeyValue>>; 3]> = LazyLock::new(|| {

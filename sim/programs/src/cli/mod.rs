@@ -7,6 +7,7 @@ mod dispatch;
 mod exec;
 pub(crate) mod fuzz;
 mod init;
+mod init_from;
 mod manual;
 mod simulate;
 

@@ -1,18 +1,18 @@
 //! The client, and the roles that it talks to.
 
-use std::ops::RangeInclusive;
-
-use harness::{Node, Role, Roles, Sim};
+use harness::{Roles, Sim};
 use toml::Spanned;
 
 use super::{
     error::Mistake,
-    program::{Base, with_faults},
+    program::Base,
     protocols,
+    role_tables::{file_system_of, role_names},
+    roles::add_roles,
     schema::{self, Client, File},
     tasks::{CLIENT_ROLE, with_tasks},
 };
-use crate::{operations::NamedWorkload, program::Program, protocol::JsonLines, text::unknown};
+use crate::{operations::NamedWorkload, protocol::JsonLines, text::unknown};
 
 /// The number of client programs unless the file sets it, which is that of the harness's own clients.
 const DEFAULT_CLIENTS: u32 = 3;
@@ -35,7 +35,7 @@ pub(super) fn add_cluster<W: NamedWorkload>(
     let sim = match (resp, http, program, tool) {
         (Some(table), None, None, None) => {
             let schema::Resp { role, port, .. } = table.get_ref();
-            let name = serving_role(file, role.as_ref(), table)?;
+            let name = serving_role(file, base, role.as_ref(), table)?;
             let protocol = protocols::resp(table, &workload)?;
             add_roles(sim, file, base, name, |program, sizes| {
                 program.serving(name, sizes, *port, protocol.clone())
@@ -43,15 +43,15 @@ pub(super) fn add_cluster<W: NamedWorkload>(
         }
         (None, Some(table), None, None) => {
             let schema::Http { role, port, .. } = table.get_ref();
-            let name = serving_role(file, role.as_ref(), table)?;
+            let name = serving_role(file, base, role.as_ref(), table)?;
             let protocol = protocols::http(table, &workload)?;
             add_roles(sim, file, base, name, |program, sizes| {
                 program.serving(name, sizes, *port, protocol.clone())
             })?
         }
         (None, None, None, Some(table)) => {
-            let name = serving_role(file, table.get_ref().role.as_ref(), table)?;
-            let tool = protocols::tool(table, base, &workload)?;
+            let name = serving_role(file, base, table.get_ref().role.as_ref(), table)?;
+            let tool = protocols::tool(table, base, file_system_of(name, file, base), &workload)?;
             add_roles(sim, file, base, name, |program, sizes| {
                 program.running(name, sizes, tool.clone())
             })?
@@ -76,12 +76,16 @@ pub(super) fn add_cluster_without_workload(
     base: &Base,
 ) -> Result<Sim<Roles>, Mistake> {
     let checks_something =
-        file.has_test_commands() || !file.check.is_empty() || file.assertions == Some(true);
-    let first = file.role.first().filter(|_| checks_something && file.client.is_none());
+        file.has_own_checks() || file.assertions == Some(true) || base.project.checks_something;
+    let first = role_names(file, base).first().copied();
 
-    let Some(name) = first.map(|role| &role.get_ref().name) else {
+    let Some(name) = first.filter(|_| checks_something && file.client.is_none()) else {
         return Err(match &file.workload {
             Some(table) => Mistake::at(table, "missing key `name`, or else [workload.operations]"),
+            None if file.compose.is_some() && file.client.is_none() => Mistake::in_file(
+                "there is nothing to check, so there is no verdict: no service has a health check or a test command. Add a \
+                 `healthcheck`, or write a test with a workload: `orrery-sim init --from` starts one",
+            ),
             None => Mistake::in_file(
                 "missing key `workload`, which only a file with test commands or checks and no client can omit",
             ),
@@ -93,10 +97,11 @@ pub(super) fn add_cluster_without_workload(
 /// Returns the name of the role that takes the requests.
 fn serving_role<'a, T>(
     file: &'a File,
+    base: &'a Base,
     choice: Option<&Spanned<String>>,
     table: &Spanned<T>,
 ) -> Result<&'a str, Mistake> {
-    let names = Vec::from_iter(file.role.iter().map(|role| role.get_ref().name.as_str()));
+    let names = role_names(file, base);
     match (choice, &names[..]) {
         (None, [only]) => Ok(only),
         (None, _) => Err(Mistake::at(table, "set `role` to the role that takes the requests")),
@@ -105,42 +110,4 @@ fn serving_role<'a, T>(
             found.ok_or_else(|| Mistake::at(choice, unknown("role", choice.get_ref(), names)))
         }
     }
-}
-
-/// Adds the roles of the file. `main_role` makes the one with the name `main`.
-fn add_roles<N: Node>(
-    mut sim: Sim<Roles>,
-    file: &File,
-    base: &Base,
-    main: &str,
-    main_role: impl Fn(Program, RangeInclusive<u32>) -> Role<N>,
-) -> Result<Sim<Roles>, Mistake> {
-    for table in &file.role {
-        let keys = table.get_ref();
-        let program = with_tasks(base.server(table)?, &keys.name, main, file, base)?;
-
-        let is_tool =
-            keys.name == main && file.client().is_some_and(|client| client.tool.is_some());
-        if keys.command.is_none()
-            && !is_tool
-            && keys.test_commands.is_none()
-            && !program.has_tasks()
-        {
-            return Err(Mistake::at(table, "missing key `command`"));
-        }
-
-        // Commands that only drive other roles do not expect to lose their own files.
-        let is_driver = keys.command.is_none() && !is_tool && file.role.len() > 1;
-        let is_reliable = keys.reliable.unwrap_or(is_driver);
-        sim = if keys.name == main {
-            sim.role(with_faults(main_role(program, sizes(keys)), keys, is_reliable))
-        } else {
-            sim.role(with_faults(program.role(&keys.name, sizes(keys)), keys, is_reliable))
-        };
-    }
-    Ok(sim)
-}
-
-fn sizes(role: &schema::Role) -> RangeInclusive<u32> {
-    role.count.as_ref().map_or(1..=1, |count| count.0.clone())
 }

@@ -6,13 +6,15 @@ use harness::{Roles, Sim};
 
 use super::{
     client::{add_cluster, add_cluster_without_workload},
+    compose::{Inputs, Project},
     error::Mistake,
     operations::own_operations,
     options,
-    program::Base,
+    program::{Base, NO_IMAGES},
     schema::{File, Workload},
 };
 use crate::{
+    image::source::Sources,
     operations::{
         Bank, ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
         RegisterTransactions, Transactions, UniqueIds,
@@ -22,6 +24,8 @@ use crate::{
 };
 
 const MAX_MEBIBYTES: u64 = 1;
+/// The directory, beside a file, below which its failures are saved by default.
+const REGRESSIONS: &str = "regressions";
 /// The maximum number of keys or accounts. One final read has them all.
 const MAX_KEYS: u32 = 1_000_000;
 
@@ -32,27 +36,69 @@ pub(crate) struct Loaded {
     pub(crate) seeds: Option<u64>,
 }
 
-/// Loads a file. An error names the line of the mistake.
+/// Loads a file. An error names the line of the mistake. A compose file stands for a test that only names it.
 pub(crate) fn load(path: &Path) -> Result<Loaded, String> {
-    parse(path, &text::file::read(path, MAX_MEBIBYTES)?)
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let text = if extension == "yaml" || extension == "yml" {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        format!("compose = {}", serde_json::Value::from(name))
+    } else {
+        text::file::read(path, MAX_MEBIBYTES)?
+    };
+    parse(path, &text, true)
 }
 
-/// Loads the text of the file `path`.
-pub(crate) fn parse(path: &Path, text: &str) -> Result<Loaded, String> {
-    let absolute = std::path::absolute(path).map_err(|error| error.to_string())?;
-    let base = Base(absolute.parent().unwrap_or(&absolute).to_owned());
-    let describe = |mistake: Mistake| mistake.describe(path, text);
+/// Loads the text of the file `path`. It calls no tool, and so refuses images.
+pub(crate) fn parse_without_images(path: &Path, text: &str) -> Result<Loaded, String> {
+    parse(path, text, false)
+}
 
+fn parse(path: &Path, text: &str, allows_images: bool) -> Result<Loaded, String> {
+    let describe = |mistake: Mistake| mistake.describe(path, text);
     let file: File = toml::from_str(text).map_err(Mistake::from).map_err(describe)?;
+
+    let base = base_of(path, &file, allows_images).map_err(Mistake::in_file).map_err(describe)?;
     let sim = options::apply(cluster(&file, &base).map_err(describe)?, &file);
 
     // The path stays relative, because the commands that a failure prints contain it.
-    let default = || Path::new("regressions").join(path.file_stem().unwrap_or_default());
+    let default = || Path::new(REGRESSIONS).join(path.file_stem().unwrap_or_default());
     let directory = file.directory.unwrap_or_else(default);
     let directory = path.parent().unwrap_or(path).join(directory);
 
     let time = file.budget.time.map(|time| time.0);
     Ok(Loaded { sim: sim.directory(directory), time, seeds: file.budget.seeds })
+}
+
+/// Finds what the keys of the file `path` refer to.
+fn base_of(path: &Path, file: &File, allows_images: bool) -> Result<Base, String> {
+    let absolute = std::path::absolute(path).map_err(|error| error.to_string())?;
+    let directory = absolute.parent().unwrap_or(&absolute).to_owned();
+    let relative = path.parent().unwrap_or(path);
+    let sources = allows_images.then(|| Sources::new(relative, file.images.as_deref()));
+
+    let saved = file.directory.as_deref().unwrap_or(REGRESSIONS.as_ref());
+    let own_paths = [saved, &absolute].into_iter().chain(file.images.as_deref());
+    let excluded: Vec<_> = own_paths.flat_map(|path| directory.join(path).canonicalize()).collect();
+
+    let has_compose_keys = !file.without_services.is_empty()
+        || file.test_template.is_some()
+        || file.setup_complete.is_some();
+    let project = match &file.compose {
+        Some(paths) => Project::load(&Inputs {
+            paths: paths.0.iter().map(|path| relative.join(path)).collect(),
+            file,
+            sources: sources.as_ref().ok_or(NO_IMAGES)?,
+            excluded: &excluded,
+        })?,
+        None if file.role.is_empty() => return Err("missing key `role`, or else `compose`".into()),
+        None if has_compose_keys => {
+            return Err(
+                "`without_services`, `test_template` and `setup_complete` need `compose`".into()
+            );
+        }
+        None => Project::default(),
+    };
+    Ok(Base { directory, sources, excluded, project })
 }
 
 fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {

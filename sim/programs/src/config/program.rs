@@ -6,37 +6,90 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use harness::{Node, Role};
 use toml::Spanned;
 
 use super::{
+    compose::Project,
     error::Mistake,
     schema::{self, ClientProgram, Command, Cores, Disk, Memory},
 };
-use crate::program::Program;
+use crate::{host::executable::FileSystem, image::source::Sources, program::Program};
 
 /// The size of an initial file, of which each node of each run has a copy.
 const MAX_FILE_MEBIBYTES: u64 = 16;
 
-/// The absolute directory of the TOML file, to which its paths are relative.
-pub(super) struct Base(pub(super) PathBuf);
+pub(super) const NO_IMAGES: &str = "no image can be read here";
+
+/// What the keys of a file refer to.
+pub(super) struct Base {
+    /// The absolute directory of the file, to which its paths are relative.
+    pub(super) directory: PathBuf,
+    /// Without this, it may name no image.
+    pub(super) sources: Option<Sources>,
+    /// The paths that no mount shows.
+    pub(super) excluded: Vec<PathBuf>,
+    /// The roles of its compose file, which are none if it has none.
+    pub(super) project: Project,
+}
 
 impl Base {
+    /// Returns the program of a role that is no service.
     pub(super) fn server(&self, table: &Spanned<schema::Role>) -> Result<Program, Mistake> {
         let role = table.get_ref();
-        let mut program = self.program(role.command.as_ref(), &role.environment, &role.templates);
+        let Some(reference) = &role.image else {
+            return self.with_keys(self.host_program(role.command.as_ref()), table);
+        };
+
+        let sources = self.sources.as_ref().ok_or_else(|| Mistake::at(reference, NO_IMAGES))?;
+        let image = sources.find(reference.get_ref()).map_err(|it| Mistake::at(reference, it))?;
+        let mut program = Program::of_image(image)
+            .with_settings("`image`", |settings| settings.excluded.clone_from(&self.excluded));
+        if let Some(command) = &role.command {
+            program = program.args(&command.get_ref().0);
+        }
+        self.with_keys(program, table)
+    }
+
+    /// Applies the keys of a role, other than those that choose its program.
+    pub(super) fn with_keys(
+        &self,
+        mut program: Program,
+        table: &Spanned<schema::Role>,
+    ) -> Result<Program, Mistake> {
+        let role = table.get_ref();
+        let file_system = program.file_system();
+        if let Some(words) = &role.entrypoint {
+            program = program.entrypoint(words);
+        }
+        if let Some(user) = &role.user {
+            program = program.user(user);
+        }
+        for (path, source) in &role.mounts {
+            program = program.mount(path, self.directory.join(source));
+        }
+        if let Some(is_once) = role.initialize {
+            program = program.initializing(is_once);
+        }
+
+        program = self.with_texts(program, &role.environment, &role.templates);
         program = self.with_files(program, &role.files, &role.code)?;
         program = self
             .with_readiness(program, &role.ready)
             .map_err(|message| Mistake::at(table, message))?;
 
         program = with_resources(program, role.disk, role.memory, role.cores);
-        program = role.setup.iter().fold(program, |program, step| program.setup(self.words(step)));
+        program = role
+            .setup
+            .iter()
+            .fold(program, |program, step| program.setup(self.words(step, file_system)));
         program = role.after.iter().fold(program, Program::after);
         program = role.forbidden_logs.iter().fold(program, Program::forbids_log);
 
         if let Some(directory) = &role.test_commands {
-            program = program.test_commands(self.0.join(directory));
+            program = program.test_commands(match file_system {
+                FileSystem::Host => self.directory.join(directory),
+                FileSystem::Image => directory.clone(),
+            });
         }
         if let Some(timeout) = role.test_timeout {
             program = program.test_timeout(timeout.0);
@@ -57,7 +110,8 @@ impl Base {
     }
 
     pub(super) fn client(&self, client: &ClientProgram) -> Result<Program, Mistake> {
-        let program = self.program(Some(&client.command), &client.environment, &client.templates);
+        let program = self.host_program(Some(&client.command)).with_name_table(&self.project.names);
+        let program = self.with_texts(program, &client.environment, &client.templates);
         let program = with_resources(program, client.disk, client.memory, client.cores);
         self.with_files(
             client.after.iter().fold(program, Program::after),
@@ -66,22 +120,27 @@ impl Base {
         )
     }
 
-    /// Returns the words of a command, with the paths that refer to the file resolved.
-    pub(super) fn words(&self, Command(words): &Command) -> Vec<String> {
+    /// Returns the words of a command. On the host, the paths that refer to the file are resolved.
+    pub(super) fn words(&self, Command(words): &Command, file_system: FileSystem) -> Vec<String> {
+        if file_system == FileSystem::Image {
+            return words.clone();
+        }
+
         let executable = self.executable(&words[0]).to_string_lossy().into_owned();
         [executable].into_iter().chain(words[1..].iter().map(|word| self.expand(word))).collect()
     }
 
-    fn program(
+    fn host_program(&self, command: Option<&Spanned<Command>>) -> Program {
+        let words = command.map(|command| self.words(command.get_ref(), FileSystem::Host));
+        words.map_or_else(Program::idle, |words| Program::new(&words[0]).args(&words[1..]))
+    }
+
+    fn with_texts(
         &self,
-        command: Option<&Spanned<Command>>,
+        mut program: Program,
         environment: &BTreeMap<String, String>,
         templates: &BTreeMap<String, String>,
     ) -> Program {
-        let words = command.map(|command| self.words(command.get_ref()));
-        let mut program =
-            words.map_or_else(Program::idle, |words| Program::new(&words[0]).args(&words[1..]));
-
         for (name, value) in environment {
             program = program.env(name, self.expand(value));
         }
@@ -106,7 +165,8 @@ impl Base {
             (Some(port), None, None, false) => Ok(program.ready_when_listening(*port)),
             (_, Some(text), None, false) => Ok(program.ready_when_logged(text)),
             (None, None, Some(command), false) => {
-                Ok(program.ready_when_succeeds(self.words(command)))
+                let words = self.words(command, program.file_system());
+                Ok(program.ready_when_succeeds(words))
             }
             (None, None, None, true) => Ok(program.ready_when_setup_complete()),
             _ => Err("`ready` takes only one of `port`, `log`, `command` and `setup_complete`"),
@@ -125,8 +185,9 @@ impl Base {
 
         for file in files {
             let path = file.get_ref();
-            program = if self.0.join(path).is_dir() {
-                program.directory(name_in_node(path), self.0.join(path))
+            let is_mounted = program.file_system() == FileSystem::Image;
+            program = if is_mounted || self.directory.join(path).is_dir() {
+                program.directory(name_in_node(path), self.directory.join(path))
             } else {
                 program.file(
                     name_in_node(path),
@@ -136,7 +197,7 @@ impl Base {
         }
         for file in code {
             let source = self
-                .0
+                .directory
                 .join(file.get_ref())
                 .canonicalize()
                 .map_err(|cause| unreadable(file, cause))?;
@@ -148,17 +209,21 @@ impl Base {
     /// Resolves a path. A bare name stays as it is, for the search of the `PATH`.
     fn executable(&self, word: &str) -> PathBuf {
         let word = word.strip_prefix("{here}/").map_or(word.into(), |rest| format!("./{rest}"));
-        if word.contains('/') { self.0.join(word).components().collect() } else { word.into() }
+        if word.contains('/') {
+            self.directory.join(word).components().collect()
+        } else {
+            word.into()
+        }
     }
 
     /// Replaces `{here}`, and leaves the other placeholders and the escaped braces to [`Program`].
     fn expand(&self, text: &str) -> String {
-        let here = self.0.to_string_lossy().replace('{', "{{");
+        let here = self.directory.to_string_lossy().replace('{', "{{");
         Vec::from_iter(text.split("{{").map(|part| part.replace("{here}", &here))).join("{{")
     }
 
     fn read(&self, path: &Path) -> std::io::Result<Vec<u8>> {
-        let path = self.0.join(path);
+        let path = self.directory.join(path);
         let metadata = fs::metadata(&path)?;
         if !metadata.is_file() || metadata.len() > MAX_FILE_MEBIBYTES << 20 {
             return Err(std::io::Error::other(format!(
@@ -193,22 +258,4 @@ fn name_in_node(path: &Path) -> String {
     let is_inside = parts.iter().all(|part| matches!(part, Component::Normal(_)));
     let kept = if is_inside { &parts[..] } else { &parts[parts.len() - 1..] };
     Vec::from_iter(kept.iter().map(|part| part.as_os_str().to_string_lossy())).join("/")
-}
-
-/// Applies the keys that say which faults a role's nodes take.
-pub(super) fn with_faults<N: Node>(
-    mut role: Role<N>,
-    keys: &schema::Role,
-    is_reliable: bool,
-) -> Role<N> {
-    if is_reliable {
-        role = role.reliable();
-    }
-    if let Some(nodes) = keys.tolerates {
-        role = role.tolerates(nodes);
-    }
-    if let Some(count) = keys.wipes {
-        role = role.wipes(count);
-    }
-    role
 }

@@ -6,6 +6,7 @@ use toml::Spanned;
 
 use super::{error::Mistake, program::Base, schema};
 use crate::{
+    host::executable::FileSystem,
     operations::NamedWorkload,
     protocol::{
         Http, HttpBuilder, HttpRequest, Resp, RespBuilder, TemplateError, Tool, ToolBuilder,
@@ -80,10 +81,14 @@ pub(super) fn http_request(keys: &schema::HttpRequest) -> HttpRequest {
 pub(super) fn tool<W: NamedWorkload>(
     table: &Spanned<schema::Tool>,
     base: &Base,
+    file_system: FileSystem,
     workload: &W,
 ) -> Result<Tool<W>, Mistake> {
     let keys = table.get_ref();
     let mut builder = ToolBuilder::new();
+    if file_system == FileSystem::Image {
+        builder = builder.in_image();
+    }
     if keys.concurrent {
         builder = builder.concurrent();
     }
@@ -91,7 +96,7 @@ pub(super) fn tool<W: NamedWorkload>(
         builder = builder.not_applied_code(code);
     }
     for (operation, command) in &keys.requests {
-        builder = builder.command(operation, base.words(command.get_ref()));
+        builder = builder.command(operation, base.words(command.get_ref(), file_system));
     }
 
     builder.build_for(workload).map_err(|error| locate(&error, table, &keys.requests))

@@ -15,6 +15,13 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub(super) directory: Option<PathBuf>,
+    pub(super) compose: Option<Paths>,
+    pub(super) images: Option<PathBuf>,
+    #[serde(default)]
+    pub(super) without_services: Vec<String>,
+    pub(super) test_template: Option<String>,
+    pub(super) setup_complete: Option<bool>,
+    #[serde(default)]
     pub(super) role: Vec<Spanned<Role>>,
     pub(super) assertions: Option<bool>,
     pub(super) workload: Option<Spanned<Workload>>,
@@ -39,6 +46,11 @@ impl File {
     pub(super) fn has_test_commands(&self) -> bool {
         self.role.iter().any(|role| role.get_ref().test_commands.is_some())
     }
+
+    /// Returns whether it checks anything by its own keys, other than assertions.
+    pub(super) fn has_own_checks(&self) -> bool {
+        self.has_test_commands() || !self.check.is_empty() || self.client.is_some()
+    }
 }
 
 #[derive(Deserialize)]
@@ -46,6 +58,12 @@ impl File {
 pub(super) struct Role {
     pub(super) name: String,
     pub(super) command: Option<Spanned<Command>>,
+    pub(super) image: Option<Spanned<String>>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) user: Option<String>,
+    #[serde(default)]
+    pub(super) mounts: BTreeMap<String, PathBuf>,
+    pub(super) initialize: Option<bool>,
     pub(super) count: Option<Count>,
     #[serde(default)]
     pub(super) setup: Vec<Command>,
@@ -320,6 +338,26 @@ impl<'de> Deserialize<'de> for Command {
         let words = Vec::<String>::deserialize(deserializer).ok();
         let expected = r#"expected a command as an array of strings, such as ["name", "--port", "80"]; no shell splits it, and `setup` is a list of such arrays"#;
         words.filter(|words| !words.is_empty()).map(Self).ok_or_else(|| D::Error::custom(expected))
+    }
+}
+
+/// One path, or several.
+pub(super) struct Paths(pub(super) Vec<PathBuf>);
+
+impl<'de> Deserialize<'de> for Paths {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Form {
+            One(PathBuf),
+            Several(Vec<PathBuf>),
+        }
+
+        match Form::deserialize(deserializer) {
+            Ok(Form::One(path)) => Ok(Self(vec![path])),
+            Ok(Form::Several(paths)) if !paths.is_empty() => Ok(Self(paths)),
+            _ => Err(D::Error::custom("expected a path, or a list of paths")),
+        }
     }
 }
 

@@ -6,9 +6,11 @@ use super::{
     error::Mistake,
     program::Base,
     protocols::{http_connection, http_request, resp_connection},
+    role_tables::role_names,
     schema::{self, File},
 };
 use crate::{
+    host::executable::FileSystem,
     instance::task::{ACTION, Action, Check},
     program::Program,
     text::unknown,
@@ -31,11 +33,12 @@ pub(super) fn with_tasks(
     if file.assertions == Some(false) && file.has_test_commands() {
         return Err(Mistake::in_file("test commands need `assertions`, so it cannot be false"));
     }
-    if file.assertions.unwrap_or(file.has_test_commands()) {
+    let file_system = program.file_system();
+    if file.assertions.unwrap_or(file.has_test_commands() || file_system == FileSystem::Image) {
         program = program.assertions();
     }
 
-    let mut names = Vec::from_iter(file.role.iter().map(|role| role.get_ref().name.as_str()));
+    let mut names = role_names(file, base);
     names.extend(file.client().and_then(|client| client.program.as_ref()).map(|_| CLIENT_ROLE));
     let is_own = |choice: &Option<Spanned<String>>| match choice {
         None => Ok(role == default_role),
@@ -47,18 +50,21 @@ pub(super) fn with_tasks(
 
     for table in &file.check {
         if is_own(&table.get_ref().role)? {
-            let check = check(table.get_ref(), base);
-            check.0.resolve().map_err(|error| Mistake::at(table, format!("the check {error}")))?;
+            let check = check(table.get_ref(), base, file_system);
+            check
+                .0
+                .resolve(file_system)
+                .map_err(|error| Mistake::at(table, format!("the check {error}")))?;
             program = program.check(check);
         }
     }
     for table in &file.action {
         if is_own(&table.get_ref().role)? {
-            let action =
-                action(table.get_ref(), file, base).map_err(|error| Mistake::at(table, error))?;
+            let action = action(table.get_ref(), file, base, file_system)
+                .map_err(|error| Mistake::at(table, error))?;
             action
                 .0
-                .resolve()
+                .resolve(file_system)
                 .map_err(|error| Mistake::at(table, format!("the action {error}")))?;
             program = program.action(action);
         }
@@ -66,8 +72,8 @@ pub(super) fn with_tasks(
     Ok(program)
 }
 
-fn check(keys: &schema::Check, base: &Base) -> Check {
-    let mut check = Check::new(&keys.name, base.words(&keys.command));
+fn check(keys: &schema::Check, base: &Base, file_system: FileSystem) -> Check {
+    let mut check = Check::new(&keys.name, base.words(&keys.command, file_system));
     if let Some(limit) = keys.within {
         check = check.within(limit.0);
     }
@@ -78,7 +84,12 @@ fn check(keys: &schema::Check, base: &Base) -> Check {
 }
 
 /// Builds an action. A request without a port of its own is sent as the client's are.
-fn action(keys: &schema::Action, file: &File, base: &Base) -> Result<Action, &'static str> {
+fn action(
+    keys: &schema::Action,
+    file: &File,
+    base: &Base,
+    file_system: FileSystem,
+) -> Result<Action, &'static str> {
     const NO_PORT: &str = "the action needs a `port`, because the client has another protocol";
     let name = |text: String| {
         keys.name.clone().unwrap_or_else(|| text.chars().take(DEFAULT_NAME_CHARS).collect())
@@ -86,7 +97,7 @@ fn action(keys: &schema::Action, file: &File, base: &Base) -> Result<Action, &'s
 
     let action = match (&keys.command, &keys.http, &keys.resp, keys.port) {
         (Some(command), None, None, None) => {
-            Action::command(name(command.0.join(" ")), base.words(command))
+            Action::command(name(command.0.join(" ")), base.words(command, file_system))
         }
         (None, Some(request), None, Some(port)) => {
             Action::http(name(request.path.clone()), port, http_request(request))

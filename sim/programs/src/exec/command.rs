@@ -24,6 +24,7 @@ use crate::{
         directory_copy::{DirectoryCopy, Source, canonical},
         executable::Executable,
     },
+    image::{container::Settings, source::Sources},
     launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
     supervision::{Event, Input},
 };
@@ -40,6 +41,8 @@ const MAX_OUTPUT_MEBIBYTES: usize = 64;
 #[must_use = "a command does nothing until it is run"]
 pub struct Command {
     program: PathBuf,
+    /// With this, it runs in an image, unless that has not been found.
+    image: Option<Result<Settings, String>>,
     recipe: Recipe,
     input: Arc<[u8]>,
     directory: Option<PathBuf>,
@@ -55,6 +58,7 @@ impl Command {
     pub fn new(program: impl AsRef<Path>) -> Self {
         Self {
             program: program.as_ref().into(),
+            image: None,
             recipe: Recipe::default(),
             input: Arc::default(),
             directory: None,
@@ -62,6 +66,15 @@ impl Command {
             in_place_start: None,
             timeout: DEFAULT_TIMEOUT,
         }
+    }
+
+    /// Describes the program of an image, as [`Program::image`](crate::Program::image) does. Arguments replace its command.
+    pub fn image(reference: &str) -> Self {
+        Self::of_image(Sources::new(Path::new(""), None).find(reference).map(Settings::new))
+    }
+
+    pub(crate) fn of_image(settings: Result<Settings, String>) -> Self {
+        Self { image: Some(settings), ..Self::new("") }
     }
 
     /// Adds an argument.
@@ -236,30 +249,48 @@ impl Command {
         }
         self.recipe.validate()?;
 
-        let is_relative_path = self.program.is_relative() && self.program.components().count() > 1;
-        let base = self.directory.as_ref().filter(|_| is_relative_path);
-        let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
-        let executable = Executable::find(&on_host)?.path;
-
         let mut job = Job {
-            recipe: Recipe { executable: Some(executable.clone()), ..self.recipe.clone() },
+            recipe: self.recipe.clone(),
             copy: DirectoryCopy::default(),
             project: None,
             copied_program: None,
             timeout: self.timeout,
             copy_failure: None,
         };
+        match &self.image {
+            Some(_) if self.directory.is_some() || !self.read_only.is_empty() => {
+                return Err("a command in an image has no `directory`".into());
+            }
+            Some(settings) => {
+                let settings = settings.as_ref()?;
+                let recipe = &mut job.recipe;
+                recipe.build_container(settings)?;
+                recipe.executable =
+                    Some(recipe.apply_entrypoint(settings, !recipe.arguments.is_empty())?);
+            }
+            None => self.add_host_program(&mut job)?,
+        }
+        Ok(job)
+    }
+
+    fn add_host_program(&self, job: &mut Job) -> Result<(), String> {
+        let is_relative_path = self.program.is_relative() && self.program.components().count() > 1;
+        let base = self.directory.as_ref().filter(|_| is_relative_path);
+        let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
+        let executable = Executable::find(&on_host)?.path;
+
+        job.recipe.executable = Some(executable.clone());
         match &self.directory {
-            Some(directory) => self.add_directory(&mut job, directory, executable.as_ref())?,
+            Some(directory) => self.add_directory(job, directory, executable.as_ref())?,
             None if self.read_only.is_empty() => {}
             None => return Err("`read_only` needs a `directory`".into()),
         }
 
         let is_below = self.program.components().all(|part| part != Component::ParentDir);
         if base.is_some() && is_below && job.project.is_none() {
-            self.run_from_copy(&mut job, executable);
+            self.run_from_copy(job, executable);
         }
-        Ok(job)
+        Ok(())
     }
 
     /// Gives a job its directory: in place or as a copy, whichever is wanted, or else the other.

@@ -116,9 +116,18 @@ impl Job {
         observation: &Observation,
         attempts: &Attempts,
     ) -> Result<Supervisor, String> {
-        self.copy.tree.install(machine.volume(), "")?;
+        let view = View {
+            node: machine.id(),
+            hosts: &machine.names(),
+            roles: &machine.roles(),
+            names: &self.recipe.names,
+        };
+        if self.recipe.container.is_some() {
+            self.recipe.install(machine.volume(), view)?;
+        } else {
+            self.copy.tree.install(machine.volume(), "")?;
+        }
 
-        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
         let mut launch = self.recipe.launch(view, machine.process_seed(), false)?;
         launch.mode = Mode::Command(attempts.rewound_input());
         launch.wait_loops = attempts.loops.clone();

@@ -22,7 +22,7 @@ pub(crate) struct EntryKind {
     pub(crate) max_bytes: u64,
 }
 
-fn directory() -> Option<PathBuf> {
+pub(crate) fn directory() -> Option<PathBuf> {
     if let Some(directory) = env::var_os(DIRECTORY_VARIABLE) {
         return (!directory.is_empty()).then(|| directory.into());
     }

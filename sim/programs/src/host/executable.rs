@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::shebang::EnvLine;
 
@@ -100,7 +100,15 @@ pub(crate) fn shim_advice(path: &str) -> String {
     )
 }
 
-/// A command whose executable has been found.
+/// Where the programs of a node are.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum FileSystem {
+    #[default]
+    Host,
+    Image,
+}
+
+/// A command whose executable has been found, unless that is in an image.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     /// The executable, after its interpreter and the other words of its first line if the user's `PATH` decides that.
@@ -110,8 +118,16 @@ pub(crate) struct CommandLine {
 }
 
 impl CommandLine {
-    pub(crate) fn resolve(words: &[String]) -> Result<Self, String> {
+    /// Returns a command of an image. Its node looks for the program, which an earlier command may have made.
+    pub(crate) fn in_image(program: &str, arguments: Vec<String>) -> Self {
+        Self { program: vec![program.into()], arguments, hash: xxh3_64(program.as_bytes()) }
+    }
+
+    pub(crate) fn resolve(words: &[String], file_system: FileSystem) -> Result<Self, String> {
         let (name, arguments) = words.split_first().ok_or("the command is empty")?;
+        if file_system == FileSystem::Image {
+            return Ok(Self::in_image(name, arguments.to_vec()));
+        }
 
         let Executable { path, hash, interpreter } = Executable::find(name.as_ref())?;
         let mut program = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, ops::Range};
 
-use harness::guest::{Inode, InodeKind, Volume};
+use harness::guest::{Inode, InodeKind, InodeStatus, Volume};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -81,8 +81,11 @@ impl FileTree {
         self.entries.push(Entry { path, mode, modified: None, content });
     }
 
-    /// Copies all files of a volume.
-    pub(crate) fn capture(volume: &Volume) -> io::Result<Self> {
+    /// Copies the files of a volume that `is_wanted` selects. It gets each, and a directory before its contents.
+    pub(crate) fn capture_where(
+        volume: &Volume,
+        mut is_wanted: impl FnMut(&str, &InodeStatus) -> bool,
+    ) -> io::Result<Self> {
         let mut tree = Self::default();
         let mut first_names = BTreeMap::new();
         let mut pending = vec![String::new()];
@@ -91,14 +94,18 @@ impl FileTree {
             for (name, status) in volume.list(directory.trim_end_matches('/'))? {
                 let path = format!("{directory}{name}");
                 let first_name = first_names.entry(status.number).or_insert_with(|| path.clone());
+                if status.kind == InodeKind::Directory {
+                    pending.push(format!("{path}/"));
+                }
+                if !is_wanted(&path, &status) {
+                    continue;
+                }
+
                 let content = match &status.kind {
                     _ if *first_name != path => Content::HardLink(first_name.clone()),
                     InodeKind::File if volume.is_fifo(&status) => Content::Fifo,
                     InodeKind::File => tree.store_sparse(&volume.open(&path)?)?,
-                    InodeKind::Directory => {
-                        pending.push(format!("{path}/"));
-                        Content::Directory
-                    }
+                    InodeKind::Directory => Content::Directory,
                     InodeKind::Symlink(target) => Content::Link(target.clone()),
                     InodeKind::Socket => Content::Socket,
                 };

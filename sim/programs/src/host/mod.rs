@@ -5,3 +5,4 @@ pub(crate) mod directory_copy;
 pub(crate) mod executable;
 pub(crate) mod file_tree;
 mod shebang;
+pub(crate) mod tool;

@@ -14,7 +14,7 @@ use harness::{
 use crate::{
     launch::{assertions::without_announcements, target::Supervisor},
     protocol::{Decoded, Exchange, Protocol, Redirection},
-    supervision::{address_of, ipv6_of},
+    supervision::{ipv6_of, names::NameTable},
 };
 
 /// The maximum number of a node's connections, and of the requests that wait for a client program.
@@ -99,12 +99,13 @@ impl<S: Spec> Request<S> {
         redirection: Redirection,
         from: NodeId,
         machine: &Machine<'_>,
+        chosen: &NameTable,
     ) -> Result<(), String> {
         let Redirection { host, port, reason, .. } = &redirection;
         if self.redirections == MAX_REDIRECTIONS {
             return Err(format!("{reason}, after {MAX_REDIRECTIONS} redirections"));
         }
-        let node = find_node(host, from, &machine.names())
+        let node = find_node(host, from, &machine.names(), chosen)
             .ok_or_else(|| format!("{reason}, which names no node"))?;
 
         self.server = Some(Server { node, port: *port });
@@ -115,15 +116,15 @@ impl<S: Spec> Request<S> {
 }
 
 /// Returns the node that a name or an address means on the node `from`.
-fn find_node(host: &str, from: NodeId, names: &[String]) -> Option<NodeId> {
+fn find_node(host: &str, from: NodeId, names: &[String], chosen: &NameTable) -> Option<NodeId> {
     let address = host.parse::<IpAddr>().ok().map(|address| address.to_canonical());
     if ["", "localhost"].contains(&host) || address.is_some_and(|address| address.is_loopback()) {
         return Some(from);
     }
 
     let is_meant = |(node, name): &(NodeId, &String)| {
-        name.eq_ignore_ascii_case(host)
-            || address.is_some_and(|ip| ip == address_of(*node) || ip == ipv6_of(*node))
+        chosen.aliases(name).chain([*name]).any(|name| name.eq_ignore_ascii_case(host))
+            || address.is_some_and(|ip| ip == chosen.address(*node, names) || ip == ipv6_of(*node))
     };
     (1..).zip(names).find(is_meant).map(|(node, _)| node)
 }
@@ -191,6 +192,7 @@ impl<S: Spec> Connection<S> {
 pub(crate) struct Driver<S: Spec> {
     codec: Arc<dyn Codec<S>>,
     route: Route,
+    names: Arc<NameTable>,
     waiting: VecDeque<Request<S>>,
     connections: VecDeque<Connection<S>>,
     pub(crate) answers: Answers<S>,
@@ -202,12 +204,13 @@ pub(crate) struct Driver<S: Spec> {
 }
 
 impl<S: Spec> Driver<S> {
-    pub(crate) fn new(codec: Arc<dyn Codec<S>>, route: Route) -> Self {
+    pub(crate) fn new(codec: Arc<dyn Codec<S>>, route: Route, names: &Arc<NameTable>) -> Self {
         let connections =
             (route == Route::Pipes).then(|| Connection::new(None)).into_iter().collect();
         Self {
             codec,
             route,
+            names: names.clone(),
             waiting: VecDeque::new(),
             connections,
             answers: Vec::new(),
@@ -401,7 +404,7 @@ impl<S: Spec> Driver<S> {
         let id = request.id;
         match (answer, server) {
             (Answer::Reply(Decoded::Redirected(redirection)), Some(server)) => {
-                match request.redirect(redirection, server.node, machine) {
+                match request.redirect(redirection, server.node, machine, &self.names) {
                     Ok(()) => {
                         self.redirected.extend(request.server.map(|next| (id, next.node)));
                         self.waiting.push_back(request);
@@ -416,12 +419,12 @@ impl<S: Spec> Driver<S> {
 
 #[cfg(test)]
 mod tests {
-    use super::find_node;
+    use super::{NameTable, find_node};
 
     #[test]
     fn redirection_names_a_node_by_name_or_address() {
         let names = ["db1", "db2", "db3"].map(String::from);
-        let find = |host| find_node(host, 3, &names);
+        let find = |host| find_node(host, 3, &names, &NameTable::default());
 
         for host in ["DB2", "10.0.0.2", "::ffff:10.0.0.2", "fd00::2"] {
             assert_eq!(find(host), Some(2), "{host}");

@@ -18,6 +18,13 @@ const RESTART_DELAY: Duration = Duration::from_millis(250);
 /// The uptime within which an exit counts as a failure to restart, even if the program is ready.
 const RECOVERY_TIME: Duration = Duration::from_millis(500);
 
+/// The same for a container, whose entrypoint may take that long to reach its program.
+const CONTAINER_RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// The delay of a container doubles after each such error, as under Docker, up to this number of times.
+const MAX_DOUBLINGS: u32 = 4;
+
+const SIGTERM: i32 = 15;
+
 /// The number of allowed exits before its readiness after which a rehearsal takes a program for broken.
 const MAX_FAILED_STARTS: u32 = 10;
 
@@ -31,19 +38,31 @@ impl<S: Spec> Instance<S> {
         exit: Exit,
         machine: &mut Machine<'_>,
     ) -> Result<(), Violation> {
+        let stop_signal = self.recipe.container.as_ref().map_or(SIGTERM, |it| it.stop_signal);
         let is_requested = self.restart_at.is_some()
-            && matches!(exit, Exit::Code(_) | Exit::Signal { name: "SIGTERM", .. });
+            && !matches!(exit, Exit::Signal { number, .. } if number != stop_signal);
+        if self.recipe.may_finish && !is_requested && exit == Exit::Code(0) {
+            self.finish(machine);
+            return Ok(());
+        }
+
         let may_retry = || {
             let failed_starts = machine.volume().kernel_memory::<FailedStarts>();
-            self.role.recipe.allows_exit
+            self.recipe.allows_exit
                 && failed_starts.0.fetch_add(1, Ordering::Relaxed) < MAX_FAILED_STARTS
         };
         let is_unable_to_start = machine.is_rehearsal() && !self.is_ready && !may_retry();
         if self.is_client() || is_unable_to_start {
-            return Err(self.violation(
-                CONFIGURATION,
-                format_args!("{exit}, but must run until the test ends"),
-            ));
+            let is_loop = self.recipe.container.is_some() && self.recipe.allows_exit;
+            let rule = if is_loop {
+                " at each start, before it is ready"
+            } else {
+                ", but must run until the test ends"
+            };
+            if is_loop {
+                machine.set_failed_restart(None);
+            }
+            return Err(self.violation(CONFIGURATION, format_args!("{exit}{rule}")));
         }
 
         let is_failed_restart = self.is_recovering
@@ -52,9 +71,13 @@ impl<S: Spec> Instance<S> {
             && exit != Exit::Code(0);
         let what =
             if is_failed_restart { format!("cannot restart: it {exit}") } else { exit.to_string() };
-        if !is_requested && !self.role.recipe.allows_exit {
+        if !is_requested && !self.recipe.allows_exit {
             // Allowing the exit would not help a program that cannot restart.
-            let advice = if is_failed_restart { "" } else { ", which `allows_exit` would allow" };
+            let advice = match self.recipe.container {
+                _ if is_failed_restart => "",
+                Some(_) => ", which `allows_exit` or a compose file's `restart` would allow",
+                None => ", which `allows_exit` would allow",
+            };
             return Err(self.violation(EXIT, format_args!("{what}{advice}")));
         }
 
@@ -66,13 +89,48 @@ impl<S: Spec> Instance<S> {
 
         self.kill();
         self.supervisor = None;
-        let delay = if is_requested { Duration::ZERO } else { RESTART_DELAY };
+        let delay = if is_requested { Duration::ZERO } else { self.restart_delay(exit, machine) };
         self.restart_at = Some(machine.uptime() + delay);
         Ok(())
     }
 
+    /// Restarts the node without its program, which has done its work.
+    fn finish(&mut self, machine: &mut Machine<'_>) {
+        machine.not_checked("ends with code 0 by itself, and so counts as a job that is done");
+        machine.note("has exited with code 0, and is done");
+        machine.set_failed_restart(None);
+        self.run.finished.borrow_mut().insert(machine.id());
+
+        self.kill();
+        self.supervisor = None;
+        self.restart_at = Some(machine.uptime());
+    }
+
     fn has_settled(&self, machine: &Machine<'_>) -> bool {
-        self.is_ready && machine.uptime() >= RECOVERY_TIME
+        let is_container = self.recipe.container.is_some();
+        let time = if is_container { CONTAINER_RECOVERY_TIME } else { RECOVERY_TIME };
+        self.is_ready && machine.uptime() >= time
+    }
+
+    fn restart_delay(&self, exit: Exit, machine: &Machine<'_>) -> Duration {
+        if self.recipe.container.is_none() {
+            return RESTART_DELAY;
+        }
+
+        let mut early_errors = self.run.early_errors.borrow_mut();
+        let count = early_errors.entry(machine.id()).or_default();
+        *count = match exit {
+            Exit::Code(0) => 0,
+            _ if self.has_settled(machine) => 1,
+            _ => *count + 1,
+        };
+        RESTART_DELAY * (1 << count.saturating_sub(1).min(MAX_DOUBLINGS))
+    }
+
+    /// Returns the uptime from which its program counts as running for good. One that has ended with code 0 need not.
+    pub(super) fn stable_at(&self, machine: &Machine<'_>) -> Duration {
+        let has_succeeded = self.run.early_errors.borrow().get(&machine.id()) == Some(&0);
+        if has_succeeded || !self.has_program { Duration::ZERO } else { CONTAINER_RECOVERY_TIME }
     }
 
     /// Withdraws the report of a failed restart, once this one has succeeded.

@@ -2,22 +2,26 @@
 
 pub(crate) mod driver;
 mod exit;
+mod readiness;
 mod running_tasks;
 mod shell;
 mod stalls;
 mod start_command;
 pub(crate) mod task;
+pub(crate) mod test_commands;
 mod tool_driver;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    cell::{Cell, RefCell},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     path::PathBuf,
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
 
 use harness::{
-    RequestId, Spec, Violation,
+    NodeId, RequestId, Spec, Violation,
     guest::{CONFIGURATION, Exports, Guest, Machine, Phase, own_property},
     low_level::text::one_line,
 };
@@ -31,7 +35,7 @@ use self::{
     tool_driver::{ToolCodec, ToolDriver},
 };
 use crate::{
-    host::executable::{CommandLine, shim_advice},
+    host::executable::shim_advice,
     launch::{
         assertions::{Catalog, cut_off},
         placeholders::View,
@@ -41,12 +45,12 @@ use crate::{
         target::Supervisor,
     },
     protocol::{Decoded, Redirection},
-    supervision::{Exit, Mode, Step},
+    supervision::{Mode, Step},
 };
 
 /// The number of the latest refusals that an error names.
 const MAX_REFUSALS: usize = 4;
-/// The time between SIGTERM and a kill.
+/// The time between the stop signal and a kill, by default.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off";
@@ -66,16 +70,38 @@ impl<S: Spec> Entrance<S> {
 
 /// All that the nodes of a role share.
 pub(crate) struct RoleProgram<S: Spec> {
-    pub(crate) recipe: Recipe,
+    /// That of each node. The last also applies to all further ones.
+    pub(crate) recipes: Vec<Arc<Recipe>>,
     pub(crate) entrance: Entrance<S>,
     pub(crate) tasks: BTreeMap<String, TaskBody>,
     pub(crate) disks: Disks,
     pub(crate) assertions: Catalog,
 }
 
+impl<S: Spec> RoleProgram<S> {
+    fn recipe_of(&self, machine: &Machine<'_>) -> Arc<Recipe> {
+        let nodes = machine.roles().into_iter().find(|(_, nodes)| nodes.contains(&machine.id()));
+        let index = nodes.map_or(0, |(_, nodes)| machine.id() - nodes.start) as usize;
+        self.recipes[index.min(self.recipes.len() - 1)].clone()
+    }
+}
+
+/// What the instances of a run know of each other.
+#[derive(Default)]
+struct RunState {
+    /// Whether any has announced that the set-up is complete.
+    is_set_up: Cell<bool>,
+    /// The nodes whose programs have ended for good.
+    finished: RefCell<BTreeSet<NodeId>>,
+    /// For each container that has restarted by itself, the number of its latest exits that were early errors.
+    early_errors: RefCell<BTreeMap<NodeId, u32>>,
+}
+
 /// One start of a program on a node.
 pub struct Instance<S: Spec> {
     role: Arc<RoleProgram<S>>,
+    recipe: Arc<Recipe>,
+    run: Rc<RunState>,
     name: String,
     /// The program, until it exits.
     supervisor: Option<Supervisor>,
@@ -92,6 +118,8 @@ pub struct Instance<S: Spec> {
     /// The exports of a replay, and the start of the paths of its core files, if it writes any.
     cores: Option<(Arc<Exports>, PathBuf)>,
 
+    has_program: bool,
+    has_been_healthy: bool,
     is_ready: bool,
     /// Whether it has restarted on an existing disk, and has yet to run for a while.
     is_recovering: bool,
@@ -99,7 +127,7 @@ pub struct Instance<S: Spec> {
     phase: Phase,
     /// The number of the node's graceful stops before this start. A further one is meant for this instance.
     stop_requests: u32,
-    /// The uptime at which the node restarts, after a SIGTERM or an allowed exit.
+    /// The uptime at which the node restarts, after a stop signal or an allowed exit.
     restart_at: Option<Duration>,
 }
 
@@ -170,7 +198,7 @@ impl<S: Spec> Instance<S> {
 
     /// Reads the assertions and the log of a step. A step ends at a crash point, so they all precede one.
     fn read_output(&mut self, step: &Step, machine: &mut Machine<'_>) -> Result<(), Violation> {
-        let recipe = &self.role.recipe;
+        let recipe = &self.recipe;
         let has_ended = step.exit.is_some() || step.failure.is_some();
         machine.export_log(&step.log);
         for line in self.log.extend(&step.log, has_ended) {
@@ -190,6 +218,7 @@ impl<S: Spec> Instance<S> {
 
         for line in &step.sdk_lines {
             let is_set_up = self.role.assertions.read(line, &self.name, machine)?;
+            self.run.is_set_up.update(|earlier| earlier || is_set_up);
             self.is_ready |= is_set_up && matches!(recipe.readiness, Some(Readiness::Announced));
         }
 
@@ -207,12 +236,15 @@ impl<S: Spec> Instance<S> {
     fn advance_parts(&mut self, machine: &mut Machine<'_>) -> Result<Option<Duration>, Violation> {
         let Some(mut supervisor) = self.supervisor.take() else { return Ok(None) };
         let role = self.role.clone();
+        let recipe = self.recipe.clone();
         let node = self.name.clone();
+        let stable_at = self.stable_at(machine);
         let shell = &mut Shell {
             node: &node,
-            recipe: &role.recipe,
+            recipe: &recipe,
             machine,
             supervisor: &mut supervisor,
+            stable_at,
             deadline: None,
         };
 
@@ -227,76 +259,6 @@ impl<S: Spec> Instance<S> {
         let deadline = shell.deadline;
         self.supervisor = Some(supervisor);
         Ok(deadline)
-    }
-
-    /// Updates the readiness. A rehearsal, and a job in any run, fail if it takes too long.
-    fn check_readiness(&mut self, shell: &mut Shell<'_, '_>) -> Result<(), Violation> {
-        let Recipe { readiness, start_limit, .. } = shell.recipe;
-        let is_job = matches!(readiness, Some(Readiness::Job { .. }));
-
-        let awaited = match readiness {
-            Some(Readiness::Listening(port)) if !shell.machine.network().is_listening(*port) => {
-                format!(
-                    "does not listen on port {port} (its ports are {:?})",
-                    shell.supervisor.listening_ports()
-                )
-            }
-            Some(Readiness::Logged(text)) => format!("has not logged {text:?}"),
-            Some(Readiness::Announced) => "has not called its SDK's `setup_complete`".into(),
-            Some(Readiness::Probe(line))
-                if shell.machine.is_starting()
-                    && self.start_command.advance("`ready.command`", line, shell)?
-                        != Some(Exit::Code(0)) =>
-            {
-                "does not pass its `ready.command`".into()
-            }
-            Some(Readiness::Job { command, is_retried })
-                if !self.has_job_succeeded(command, *is_retried, shell)? =>
-            {
-                "has not succeeded".into()
-            }
-            _ => {
-                self.is_ready = true;
-                return Ok(());
-            }
-        };
-
-        if !is_job && !shell.machine.is_rehearsal() {
-            return Ok(());
-        }
-        if shell.machine.uptime() < *start_limit {
-            shell.wake_at(*start_limit);
-            return Ok(());
-        }
-
-        let remedy = "correct its command, or give it longer with `ready.within`";
-        let what = format!("{awaited} after {start_limit:?} of simulated time; {remedy}");
-        let ending = self.start_command.ending(shell);
-        if is_job {
-            return Err(shell.mistake("the job", &format!("{what}. {ending}")));
-        }
-
-        let mut violation = self.violation(CONFIGURATION, what);
-        violation.what.extend(
-            (!ending.is_empty()).then(|| format!("\n`ready.command` has failed. {ending}")),
-        );
-        Err(violation)
-    }
-
-    fn has_job_succeeded(
-        &mut self,
-        line: &CommandLine,
-        is_retried: bool,
-        shell: &mut Shell<'_, '_>,
-    ) -> Result<bool, Violation> {
-        match self.start_command.advance("the job", line, shell)? {
-            Some(Exit::Code(0)) => Ok(true),
-            Some(exit) if !is_retried => {
-                let ending = self.start_command.ending(shell);
-                Err(shell.mistake("the job", &format!("{exit}. {ending}")))
-            }
-            _ => Ok(false),
-        }
     }
 
     /// Passes requests to the program or the tool, and returns the answers that have arrived.
@@ -362,21 +324,28 @@ impl<S: Spec> Guest for Instance<S> {
 
     fn start(machine: &mut Machine<'_>) -> Result<Self, Violation> {
         let role: Arc<RoleProgram<S>> = machine.config();
-        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
+        let recipe = role.recipe_of(machine);
+        let run: Rc<RunState> = machine.run_memory();
+        let view = View {
+            node: machine.id(),
+            hosts: &machine.names(),
+            roles: &machine.roles(),
+            names: &recipe.names,
+        };
         let name = view.hosts[view.node as usize - 1].clone();
         let mistake =
             |error| Violation::new(CONFIGURATION, format!("the program of {name}: {error}"));
 
         let is_recovering = !machine.volume().is_new();
         if !is_recovering {
-            for line in role.disks.install(&role.recipe, view, machine).map_err(mistake)? {
+            for line in role.disks.install(&recipe, view, machine).map_err(mistake)? {
                 role.assertions.read(line.as_bytes(), &name, machine)?;
             }
         }
-        let mut launch = role
-            .recipe
-            .launch(view, machine.process_seed(), machine.is_upgraded())
-            .map_err(mistake)?;
+        let mut launch =
+            recipe.launch(view, machine.process_seed(), machine.is_upgraded()).map_err(mistake)?;
+        launch.program.take_if(|_| run.finished.borrow().contains(&machine.id()));
+        launch.shared_volumes = machine.run_memory();
         launch.scheduler_seed = machine.scheduler_seed();
         launch.min_sleep = machine.min_sleep();
         launch.host_reads = machine.host_reads();
@@ -385,7 +354,7 @@ impl<S: Spec> Guest for Instance<S> {
         launch.core_prefix = machine.exports().and_then(|it| it.core_prefix(machine.id(), &name));
         launch.cpu_account = machine.cpu_account();
         if let Some(account) = &launch.cpu_account {
-            for shim in role.recipe.shims() {
+            for shim in recipe.shims() {
                 account.advise(shim_advice(shim));
             }
         }
@@ -397,7 +366,9 @@ impl<S: Spec> Guest for Instance<S> {
 
         let (driver, tool) = match &role.entrance {
             Entrance::None => (None, None),
-            Entrance::Protocol(codec, route) => (Some(Driver::new(codec.clone(), *route)), None),
+            Entrance::Protocol(codec, route) => {
+                (Some(Driver::new(codec.clone(), *route, &recipe.names)), None)
+            }
             Entrance::Tool(codec) => (None, Some(ToolDriver::new(codec.clone()))),
         };
         Ok(Self {
@@ -408,10 +379,14 @@ impl<S: Spec> Guest for Instance<S> {
             tasks: RunningTasks::default(),
             start_command: StartCommand::default(),
             role,
+            recipe,
+            run,
             name,
             log: ProgramLog::default(),
             refusals: Vec::new(),
             cores: machine.exports().zip(launch.core_prefix),
+            has_program: launch.program.is_some(),
+            has_been_healthy: false,
             is_ready: false,
             is_recovering,
             phase: machine.phase(),
@@ -437,11 +412,12 @@ impl<S: Spec> Guest for Instance<S> {
                 supervisor.begin_phase(machine);
             }
 
-            // A graceful stop sends SIGTERM once. The restart kills a program that is still running by then.
+            // A graceful stop sends its signal once. The restart kills a program that is still running by then.
             if machine.stop_requests() > self.stop_requests && self.restart_at.is_none() {
                 supervisor.terminate();
-                let has_program = self.role.recipe.executable.is_some();
-                self.restart_at = Some(if has_program { uptime + GRACE_PERIOD } else { uptime });
+                let grace_period = self.recipe.grace_period.unwrap_or(GRACE_PERIOD);
+                self.restart_at =
+                    Some(if self.has_program { uptime + grace_period } else { uptime });
             }
 
             stalls::prepare(supervisor, machine)?;

@@ -1,6 +1,9 @@
 //! The actions, checks and test commands that run on a node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use harness::{
     Violation,
@@ -21,8 +24,10 @@ use crate::{
 };
 
 enum Progress {
-    Command(NodeCommand),
+    /// With the uptime at which it is killed, if it has a timeout of its own.
+    Command(NodeCommand, Option<Duration>),
     Request(Driver<Requests<OwnOperations>>),
+    Stability,
 }
 
 struct RunningTask {
@@ -80,10 +85,17 @@ impl Progress {
     ) -> Result<Self, Violation> {
         match body {
             TaskBody::Command(line) => {
-                shell.start(&format!("{name:?}"), line, input).map(Self::Command)
+                Ok(Self::Command(shell.start(&format!("{name:?}"), line, input)?, None))
+            }
+            TaskBody::Stability => Ok(Self::Stability),
+            TaskBody::Health => {
+                let health = shell.recipe.health.as_ref().expect("each node of the role has one");
+                let command = shell.start("the health check", &health.command, Vec::new())?;
+                Ok(Self::Command(command, Some(shell.machine.uptime() + health.timeout)))
             }
             TaskBody::Request { port, codec } => {
-                let mut driver = Driver::new(codec.clone(), Route::Port(*port));
+                let mut driver =
+                    Driver::new(codec.clone(), Route::Port(*port), &shell.recipe.names);
                 driver.request(0, OwnRequest(Call::new(ACTION.name)));
                 Ok(Self::Request(driver))
             }
@@ -91,7 +103,7 @@ impl Progress {
     }
 
     fn cancel(self, shell: &mut Shell<'_, '_>) -> String {
-        let Self::Command(mut command) = self else { return "there is no reply".into() };
+        let Self::Command(mut command, _) = self else { return "there is no reply".into() };
         shell.kill(&mut command);
         format!(
             "the command has not ended in time (`within` for a check, `test_timeout` for a test command, `liveness` for an action). {}",
@@ -102,11 +114,22 @@ impl Progress {
     /// Returns the result, once there is one.
     fn poll(&mut self, shell: &mut Shell<'_, '_>) -> Result<Option<Result<(), String>>, Violation> {
         match self {
-            Self::Command(command) => Ok(shell.poll(command)?.map(|exit| match exit {
-                Exit::Code(0) => Ok(()),
-                Exit::Code(_) if command.log.last_line().is_some() => Err(command.log.tail()),
-                _ => Err(format!("the command {exit}. {}", command.log.ending())),
-            })),
+            Self::Command(command, end) => {
+                shell.limit(command, *end);
+                Ok(shell.poll(command)?.map(|exit| match exit {
+                    Exit::Code(0) => Ok(()),
+                    _ if command.has_timed_out => {
+                        Err(format!("it has timed out. {}", command.log.ending()))
+                    }
+                    Exit::Code(_) if command.log.last_line().is_some() => Err(command.log.tail()),
+                    _ => Err(format!("the command {exit}. {}", command.log.ending())),
+                }))
+            }
+            Self::Stability if shell.machine.uptime() >= shell.stable_at => Ok(Some(Ok(()))),
+            Self::Stability => {
+                shell.wake_at(shell.stable_at);
+                Ok(None)
+            }
             Self::Request(driver) => {
                 let exchanged = driver.exchange(shell.machine, shell.supervisor);
                 exchanged.map_err(|what| shell.mistake("the program", &what))?;

@@ -23,6 +23,8 @@ pub(super) struct Shell<'a, 'b> {
     pub(super) recipe: &'a Recipe,
     pub(super) machine: &'a mut Machine<'b>,
     pub(super) supervisor: &'a mut Supervisor,
+    /// The uptime from which the program counts as running for good.
+    pub(super) stable_at: Duration,
     /// The earliest uptime at which a part must run again.
     pub(super) deadline: Option<Duration>,
 }
@@ -59,6 +61,18 @@ impl Shell<'_, '_> {
             check_line(&line, self.recipe, self.node)?;
         }
         Ok(command.exit())
+    }
+
+    /// Kills a command that is still running at an uptime.
+    pub(super) fn limit(&mut self, command: &mut NodeCommand, end: Option<Duration>) {
+        match end.filter(|_| command.exit().is_none()) {
+            Some(end) if end <= self.machine.uptime() => {
+                command.has_timed_out = true;
+                self.kill(command);
+            }
+            Some(end) => self.wake_at(end),
+            None => {}
+        }
     }
 
     pub(super) fn kill(&mut self, command: &mut NodeCommand) {

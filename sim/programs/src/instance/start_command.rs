@@ -14,15 +14,18 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(super) struct StartCommand {
     /// The latest attempt.
     command: Option<NodeCommand>,
+    began: Duration,
+    has_timed_out: bool,
     retry_at: Option<Duration>,
 }
 
 impl StartCommand {
-    /// Starts an attempt if one is due, and returns the exit of one that has just ended.
+    /// Starts an attempt if one is due, and returns the exit of one that has just ended. One that exceeds the timeout is killed.
     pub(super) fn advance(
         &mut self,
         subject: &str,
         line: &CommandLine,
+        timeout: Option<Duration>,
         shell: &mut Shell<'_, '_>,
     ) -> Result<Option<Exit>, Violation> {
         let uptime = shell.machine.uptime();
@@ -30,12 +33,15 @@ impl StartCommand {
 
         match (&mut self.command, self.retry_at) {
             (Some(command), None) => {
+                shell.limit(command, timeout.map(|timeout| self.began + timeout));
+                self.has_timed_out |= command.has_timed_out;
                 exit = shell.poll(command)?;
                 self.retry_at = exit.map(|_| uptime + MIN_RETRY_DELAY.max(uptime / 4));
             }
             (Some(_), Some(at)) if uptime < at => {}
             _ => {
                 self.command = Some(shell.start(subject, line, Vec::new())?);
+                self.began = uptime;
                 self.retry_at = None;
             }
         }
@@ -49,7 +55,9 @@ impl StartCommand {
     /// Ends the latest attempt, and describes the end of its log.
     pub(super) fn ending(&mut self, shell: &mut Shell<'_, '_>) -> String {
         let Some(command) = &mut self.command else { return String::new() };
+        let has_timed_out = self.has_timed_out || command.has_timed_out;
         shell.kill(command);
-        command.log.ending()
+        let cause = if has_timed_out { "An attempt has timed out. " } else { "" };
+        format!("{cause}{}", command.log.ending())
     }
 }

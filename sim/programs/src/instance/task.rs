@@ -1,15 +1,15 @@
 //! The actions, checks and test commands of a role.
 
-use std::{fmt, panic::RefUnwindSafe, path::Path, sync::Arc, time::Duration};
+use std::{fmt, panic::RefUnwindSafe, sync::Arc, time::Duration};
 
 use harness::{
-    guest::{Task, TaskKind, TestStage},
+    guest::{Task, TaskKind},
     workload::Requests,
 };
 
 use super::driver::Codec;
 use crate::{
-    host::{directory_copy::mode_of, executable::CommandLine},
+    host::executable::{CommandLine, FileSystem},
     operations::{OwnOperations, Signature},
     protocol::{HttpBuilder, HttpRequest, Protocol, RespBuilder, TemplateError},
     text::excerpt,
@@ -19,34 +19,40 @@ use crate::{
 pub(crate) const ACTION: Signature = Signature { name: "action", arguments: &[], is_own: true };
 
 const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
+const STABILITY_LIMIT: Duration = Duration::from_secs(60);
 const MAX_WITHIN: Duration = Duration::from_secs(3_600);
 const MAX_NAME_BYTES: usize = 160;
-
-/// The prefixes of the files in a directory of test commands.
-const STAGES: [(&str, TestStage); 7] = [
-    ("first_", TestStage::First),
-    ("parallel_driver_", TestStage::ParallelDriver),
-    ("serial_driver_", TestStage::SerialDriver),
-    ("singleton_driver_", TestStage::SingletonDriver),
-    ("anytime_", TestStage::Anytime),
-    ("eventually_", TestStage::Eventually),
-    ("finally_", TestStage::Finally),
-];
 
 /// The work of a task. A `Program` holds it, and is unwind safe.
 #[derive(Clone)]
 pub(crate) enum TaskBody {
     Command(CommandLine),
-    Request { port: u16, codec: Arc<dyn Codec<Requests<OwnOperations>> + RefUnwindSafe> },
+    /// The health check of the node on which it runs.
+    Health,
+    /// The wait until the program has run for a while.
+    Stability,
+    Request {
+        port: u16,
+        codec: Arc<dyn Codec<Requests<OwnOperations>> + RefUnwindSafe>,
+    },
 }
 
 impl fmt::Debug for TaskBody {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Command(line) => line.fmt(f),
+            Self::Stability => f.write_str("a wait"),
+            Self::Health => f.write_str("the health check"),
             Self::Request { port, .. } => write!(f, "a request to port {port}"),
         }
     }
+}
+
+#[derive(Clone, Debug)]
+enum Work {
+    /// The words of a command. Only its role decides where the program is.
+    Command(Vec<String>),
+    Other(Result<TaskBody, String>),
 }
 
 /// A task as a test has defined it. A builder cannot fail, so it carries its mistake.
@@ -54,19 +60,42 @@ impl fmt::Debug for TaskBody {
 pub(crate) struct Definition {
     pub(crate) name: String,
     kind: TaskKind,
-    body: Result<TaskBody, String>,
+    work: Work,
     reads_run: bool,
 }
 
 impl Definition {
-    fn command(name: String, kind: TaskKind, words: impl IntoIterator<Item: Into<String>>) -> Self {
-        let words = Vec::from_iter(words.into_iter().map(Into::into));
-        let body = CommandLine::resolve(&words).map(TaskBody::Command);
-        Self { name, kind, body, reads_run: false }
+    pub(super) fn command(
+        name: String,
+        kind: TaskKind,
+        words: impl IntoIterator<Item: Into<String>>,
+    ) -> Self {
+        let work = Work::Command(words.into_iter().map(Into::into).collect());
+        Self { name, kind, work, reads_run: false }
+    }
+
+    /// Defines the check that each node of a role becomes healthy again within some time.
+    pub(crate) fn health(role: &str, within: Duration) -> Self {
+        Self {
+            name: format!("{role} is healthy"),
+            kind: TaskKind::Check { within, on_each_node: true },
+            work: Work::Other(Ok(TaskBody::Health)),
+            reads_run: false,
+        }
+    }
+
+    /// Defines the check that no node of a role keeps exiting with an error.
+    pub(crate) fn stability(role: &str) -> Self {
+        Self {
+            name: format!("{role} keeps running"),
+            kind: TaskKind::Check { within: STABILITY_LIMIT, on_each_node: true },
+            work: Work::Other(Ok(TaskBody::Stability)),
+            reads_run: false,
+        }
     }
 
     /// Returns the parts for the harness and for the node.
-    pub(crate) fn resolve(&self) -> Result<(Task, TaskBody), String> {
+    pub(crate) fn resolve(&self, file_system: FileSystem) -> Result<(Task, TaskBody), String> {
         let body = match self.kind {
             _ if self.name.is_empty() || self.name.len() > MAX_NAME_BYTES => {
                 Err(format!("its name must have from 1 to {MAX_NAME_BYTES} bytes"))
@@ -77,7 +106,12 @@ impl Definition {
             TaskKind::Action { interval: Some(Duration::ZERO) } => {
                 Err("`every` must be above 0".into())
             }
-            _ => self.body.clone(),
+            _ => match &self.work {
+                Work::Command(words) => {
+                    CommandLine::resolve(words, file_system).map(TaskBody::Command)
+                }
+                Work::Other(body) => body.clone(),
+            },
         };
 
         let body = body.map_err(|cause| {
@@ -171,7 +205,8 @@ impl Action {
         let body = protocol
             .map(|it| TaskBody::Request { port, codec: Arc::new(it) })
             .map_err(|error| error.to_string());
-        Self(Definition { name, kind: TaskKind::Action { interval: None }, body, reads_run: false })
+        let kind = TaskKind::Action { interval: None };
+        Self(Definition { name, kind, work: Work::Other(body), reads_run: false })
     }
 
     /// Sets the mean simulated time between two of its starts. By default a run has one to three, and more if faults aim at it.
@@ -190,56 +225,4 @@ pub(crate) fn with_test_timeout(task: Task, timeout: Option<Duration>) -> Result
         }
         Some(timeout) => Ok(task.with_test_timeout(timeout)),
     }
-}
-
-/// Lists the test commands of a directory, by name.
-pub(crate) fn test_commands(directory: &Path) -> Result<Vec<Definition>, String> {
-    let unreadable =
-        |error| format!("cannot read the test commands in {}: {error}", directory.display());
-    let prefixes = STAGES.map(|(prefix, _)| prefix).join("`, `");
-
-    let mut commands = Vec::new();
-    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
-        let path = std::path::absolute(entry.map_err(unreadable)?.path()).map_err(unreadable)?;
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let is_executable =
-            path.metadata().is_ok_and(|it| it.is_file() && mode_of(&it) & 0o111 != 0);
-
-        if name.ends_with('~') || name.starts_with("helper_") || name == "__pycache__" {
-            continue;
-        }
-        if has_test_commands(&path) {
-            return Err(format!(
-                "{path:?} has test commands too; name the directory of one template"
-            ));
-        }
-
-        // A misspelled prefix must not leave a test out silently.
-        if let Some((_, stage)) = STAGES.iter().find(|(prefix, _)| name.starts_with(prefix)) {
-            commands.push(Definition::command(
-                name,
-                TaskKind::Test(*stage),
-                [path.to_string_lossy()],
-            ));
-        } else if is_executable {
-            return Err(format!(
-                "the name of the executable {path:?} must start with `helper_`, `{prefixes}`"
-            ));
-        }
-    }
-
-    if commands.is_empty() {
-        return Err(format!(
-            "{} has no file whose name starts with `{prefixes}`",
-            directory.display()
-        ));
-    }
-    commands.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(commands)
-}
-
-fn has_test_commands(directory: &Path) -> bool {
-    let mut names =
-        std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    names.any(|name| STAGES.iter().any(|(prefix, _)| name.to_string_lossy().starts_with(prefix)))
 }

@@ -4,6 +4,7 @@
 //! the same [`node_command`]s that jobs, actions and checks use.
 
 pub(crate) mod assertions;
+pub(crate) mod container;
 mod lax_json;
 pub(crate) mod node_command;
 pub(crate) mod placeholders;

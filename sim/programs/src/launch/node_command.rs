@@ -18,6 +18,7 @@ use crate::{
 pub(crate) struct NodeCommand {
     capture: Rc<RefCell<Capture>>,
     pub(crate) log: ProgramLog,
+    pub(crate) has_timed_out: bool,
 }
 
 impl NodeCommand {
@@ -28,12 +29,21 @@ impl NodeCommand {
         machine: &Machine<'_>,
         supervisor: &mut Supervisor,
     ) -> Result<Self, String> {
-        let view = View { node: machine.id(), hosts: &machine.names(), roles: &machine.roles() };
+        let view = View {
+            node: machine.id(),
+            hosts: &machine.names(),
+            roles: &machine.roles(),
+            names: &recipe.names,
+        };
         let process = recipe.process(&command.program, &command.arguments, view)?;
         if let Some(word) = process.words.iter().find(|word| word.contains('\0')) {
             return Err(format!("{word:?} has a zero byte, which no command can have"));
         }
-        Ok(Self { capture: supervisor.spawn(&process, input)?, log: ProgramLog::default() })
+        Ok(Self {
+            capture: supervisor.spawn(&process, input)?,
+            log: ProgramLog::default(),
+            has_timed_out: false,
+        })
     }
 
     pub(crate) fn exit(&self) -> Option<Exit> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use harness::{NodeId, guest::ROOT};
 
-use crate::supervision::address_of;
+use crate::supervision::names::NameTable;
 
 const KNOWN: &str =
     "{name}, {address}, {directory}, {index}, {address:HOST}, {peers:TEXT} and {nodes:ROLE:TEXT}";
@@ -18,6 +18,7 @@ pub(crate) struct View<'a> {
     pub(crate) node: NodeId,
     pub(crate) hosts: &'a [String],
     pub(crate) roles: &'a [(String, Range<NodeId>)],
+    pub(crate) names: &'a NameTable,
 }
 
 /// Escapes all that would be taken for a placeholder.
@@ -34,7 +35,12 @@ fn closing_brace(text: &str) -> Option<usize> {
     })
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
+    /// Returns the name that the node calls itself.
+    pub(crate) fn hostname(self) -> &'a str {
+        self.names.hostname(&self.hosts[self.node as usize - 1])
+    }
+
     /// Replaces the placeholders of a text. `{{` is a brace, and so is one that no word follows, as in JSON.
     pub(crate) fn expand(self, text: &str) -> Result<String, String> {
         self.expand_within(text, 0)
@@ -109,10 +115,10 @@ impl View<'_> {
     fn replacement(self, placeholder: &str, depth: usize) -> Result<String, String> {
         match *placeholder.splitn(2, ':').collect::<Vec<_>>() {
             ["name"] => Ok(self.hosts[self.node as usize - 1].clone()),
-            ["address"] => Ok(address_of(self.node).to_string()),
+            ["address"] => Ok(self.names.address(self.node, self.hosts).to_string()),
             ["directory"] => Ok(ROOT.into()),
             ["index"] => Ok((self.node - self.own_role().start + 1).to_string()),
-            ["address", host] => Ok(address_of(self.host(host)?).to_string()),
+            ["address", host] => Ok(self.names.address(self.host(host)?, self.hosts).to_string()),
             ["peers", text] => self.repeat(self.own_role(), text, depth),
             ["nodes", rest] if rest.contains(':') => {
                 let (role, text) = rest.split_once(':').unwrap_or_default();
@@ -137,7 +143,7 @@ mod tests {
     fn expand(text: &str) -> Result<String, String> {
         let hosts = ["primary", "replica1", "replica2"].map(String::from);
         let roles = [("primary".into(), 1..2), ("replica".into(), 2..4)];
-        View { node: 3, hosts: &hosts, roles: &roles }.expand(text)
+        View { node: 3, hosts: &hosts, roles: &roles, names: &NameTable::default() }.expand(text)
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::{
     fmt::Debug,
     io,
     path::Path,
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -12,15 +13,23 @@ use std::{
 use harness::guest::{InodeKind, ROOT, Volume, WaitLoops};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::placeholders::View;
+use super::{
+    container::{self, Health},
+    placeholders::{View, literal},
+};
 use crate::{
     host::{
         directory_copy::DirectoryCopy,
         executable::{CommandLine, search_path},
     },
+    image::{
+        container::{Container, Settings},
+        root::Root,
+    },
     supervision::{
         CORES, Launch, Mode, ProcessArguments, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES,
         USER, USER_PROGRAMS,
+        names::NameTable,
         resources::{Resources, remedy},
     },
 };
@@ -51,13 +60,15 @@ pub(crate) enum Readiness {
         command: CommandLine,
         is_retried: bool,
     },
+    /// The health check of its container has succeeded. It is retried until then.
+    Healthy,
     /// An SDK has reported that the set-up is complete.
     Announced,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recipe {
-    /// The absolute paths of its executable, and of the one to which it upgrades.
+    /// The absolute paths of its executable, and of the one to which it upgrades. In a container any name will do.
     pub(crate) executable: Option<String>,
     pub(crate) upgrade: Option<String>,
     pub(crate) arguments: Vec<String>,
@@ -73,6 +84,19 @@ pub(crate) struct Recipe {
     pub(crate) forbidden_logs: Vec<String>,
     pub(crate) accepts_assertions: bool,
     pub(crate) resources: Resources,
+    pub(crate) names: Arc<NameTable>,
+
+    /// With this, it runs in an image. The rest applies only then.
+    pub(crate) container: Option<Arc<Container>>,
+    pub(crate) health: Option<Health>,
+    /// Whether its first start is its set-up.
+    pub(crate) initializes_once: bool,
+    /// Whether it may end for good with code 0.
+    pub(crate) may_finish: bool,
+    /// Whether it is ready only once some node has announced that the set-up is complete.
+    pub(crate) awaits_set_up: bool,
+    /// The time between its stop signal and a kill, unless that is the default.
+    pub(crate) grace_period: Option<Duration>,
 }
 
 impl Recipe {
@@ -80,6 +104,7 @@ impl Recipe {
         self.resources.validate()?;
 
         let is_invalid = |path: &&String| {
+            let path = path.strip_prefix('/').filter(|_| self.container.is_some()).unwrap_or(path);
             path.strip_suffix('/')
                 .unwrap_or(path)
                 .split('/')
@@ -97,7 +122,8 @@ impl Recipe {
             return Err(format!("{text:?} has a zero byte, which no command can have"));
         }
 
-        if self.accepts_assertions { self.validate_sdk_variables() } else { Ok(()) }
+        let is_checked = self.accepts_assertions && self.container.is_none();
+        if is_checked { self.validate_sdk_variables() } else { Ok(()) }
     }
 
     /// Rejects the variables with which an SDK would drop assertions silently.
@@ -125,6 +151,9 @@ impl Recipe {
 
     /// Writes the initial files to a new volume.
     pub(crate) fn install(&self, volume: &Volume, view: View<'_>) -> Result<(), String> {
+        if let Some(container) = &self.container {
+            return self.install_container(volume, container, view);
+        }
         self.limit_disk(volume);
 
         for (path, contents) in &self.files {
@@ -154,7 +183,8 @@ impl Recipe {
     }
 
     pub(crate) fn limit_disk(&self, volume: &Volume) {
-        volume.set_quota(self.resources.max_disk_bytes(), ROOT);
+        let point = if self.container.is_some() { "" } else { ROOT };
+        volume.set_quota(self.resources.max_disk_bytes(), point);
     }
 
     /// Returns a hash of its arguments, its environment, its files, its other commands and its resources.
@@ -176,6 +206,10 @@ impl Recipe {
         if self.resources != Resources::default() {
             rest += &format!(" {:?}", self.resources);
         }
+        if let Some(container) = &self.container {
+            let Self { executable, health, names, initializes_once, .. } = self;
+            rest += &format!(" {:?}", (container, executable, health, names, initializes_once));
+        }
         xxh3_64(format!("{executables:?} {arguments:?} {environment:?} {plain:?}{rest}").as_bytes())
     }
 
@@ -184,7 +218,7 @@ impl Recipe {
         let of_commands =
             self.commands.iter().flat_map(|it| it.program.iter().chain(&it.arguments));
         let words = of_commands.chain(&self.executable).chain(&self.arguments);
-        words.filter(|path| path.rsplit('/').nth(1) == Some("shims"))
+        words.filter(|path| self.container.is_none() && path.rsplit('/').nth(1) == Some("shims"))
     }
 
     /// Iterates over the paths of its code on the host.
@@ -207,17 +241,10 @@ impl Recipe {
             words.push(view.expand(argument)?);
         }
 
-        let directory = program[0].rsplit_once('/').map_or("", |(directory, _)| directory);
-        let mut environment = BTreeMap::from([
-            ("HOME", ROOT.to_owned()),
-            ("LANG", "C.UTF-8".into()),
-            ("PATH", format!("{DEFAULT_PATH}:{directory}:{USER_PROGRAMS}")),
-            ("TZ", "UTC".into()),
-            ("USER", USER.into()),
-        ]);
-        if self.accepts_assertions {
-            environment.extend(SDK_VARIABLES.map(|(name, value)| (name, value.into())));
-        }
+        let mut environment = match &self.container {
+            Some(container) => container::environment(container, view),
+            None => host_environment(&program[0]),
+        };
 
         // Python would cache a module's bytecode beside its link, where a power failure can tear it.
         if self.code().next().is_some() {
@@ -227,9 +254,15 @@ impl Recipe {
             environment.insert(name, view.expand(value)?);
         }
 
+        // An image may set these for runs on a developer's machine.
+        if self.accepts_assertions {
+            environment.extend(SDK_VARIABLES.map(|(name, value)| (name, value.into())));
+        }
+
         let environment =
             environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        Ok(ProcessArguments { words, environment, directory: None, original: None })
+        let directory = self.container.as_ref().map(|container| container.directory.clone());
+        Ok(ProcessArguments { words, environment, directory, original: None })
     }
 
     /// Describes one start of a node.
@@ -256,6 +289,9 @@ impl Recipe {
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),
+            names: self.names.clone(),
+            container: self.container.clone(),
+            shared_volumes: Rc::default(),
             host_reads: None,
             prefix_cache: None,
             cpu_account: None,
@@ -270,6 +306,10 @@ impl Recipe {
 
     /// Returns the entries of the host's temporary directories that its commands, variables and files name.
     fn host_paths(&self, executable: Option<&String>) -> Vec<String> {
+        if self.container.is_some() {
+            return Vec::new();
+        }
+
         let mut paths = search_path();
         for program in self.commands.iter().flat_map(|it| &it.program).chain(executable) {
             paths.push(program.into());
@@ -292,6 +332,18 @@ impl Recipe {
         entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
         entries.into_iter().collect()
     }
+}
+
+/// Returns the variables that a program of the host has before the user's own.
+fn host_environment(executable: &str) -> BTreeMap<&'static str, String> {
+    let directory = executable.rsplit_once('/').map_or("", |(directory, _)| directory);
+    BTreeMap::from([
+        ("HOME", ROOT.to_owned()),
+        ("LANG", "C.UTF-8".into()),
+        ("PATH", format!("{DEFAULT_PATH}:{directory}:{USER_PROGRAMS}")),
+        ("TZ", "UTC".into()),
+        ("USER", USER.into()),
+    ])
 }
 
 /// Adds the remedy to the error of an initial file that does not fit on the disk.
@@ -325,4 +377,63 @@ pub(crate) fn temporary_entry(path: &str) -> Option<String> {
         .find(|directory| path.starts_with(&format!("{directory}/")))?;
     let name = path[directory.len() + 1..].split('/').next().filter(|name| !name.is_empty())?;
     Some(format!("{directory}/{name}")).filter(|entry| Path::new(entry).exists())
+}
+
+/// The steps that only the recipe of an image has.
+impl Recipe {
+    /// Assembles its container, unless it has that already.
+    pub(crate) fn build_container(
+        &mut self,
+        settings: &Settings,
+    ) -> Result<Arc<Container>, String> {
+        if let Some(container) = &self.container {
+            return Ok(container.clone());
+        }
+        Ok(self.container.insert(Arc::new(settings.build()?)).clone())
+    }
+
+    /// Puts the entrypoint before its arguments, or before the image's own if it has been given none. Removes and returns the
+    /// first word.
+    pub(crate) fn apply_entrypoint(
+        &mut self,
+        settings: &Settings,
+        has_arguments: bool,
+    ) -> Result<String, String> {
+        let (entrypoint, default_arguments) = settings.default_words();
+        let prefix = entrypoint.iter().chain(if has_arguments { &[] } else { default_arguments });
+        self.arguments.splice(..0, prefix.map(|word| literal(word)));
+
+        // An entrypoint is reset with one empty word.
+        let start = self.arguments.iter().position(|word| !word.is_empty());
+        let start = start.ok_or("its image has no entrypoint and no command, so give it one")?;
+        let program = self.arguments.drain(..=start).next_back().unwrap_or_default();
+        Ok(program.replace("{{", "{"))
+    }
+
+    /// Gives a new volume the image alone.
+    pub(super) fn install_image(&self, volume: &Volume, container: &Container) {
+        self.limit_disk(volume);
+        volume.install_base(container.root.clone(), Root::TOP);
+    }
+
+    fn install_container(
+        &self,
+        volume: &Volume,
+        container: &Container,
+        view: View<'_>,
+    ) -> Result<(), String> {
+        self.install_image(volume, container);
+
+        for (path, contents) in &self.files {
+            let failure = |cause: String| format!("failed to create the file {path}: {cause}");
+            let bytes = match contents {
+                Contents::Bytes(bytes) => bytes.clone(),
+                Contents::Template(text) => view.expand(text).map_err(failure)?.into_bytes(),
+                Contents::Directory(_) | Contents::Code(_) => unreachable!("it mounts those"),
+            };
+            container::install_file(volume, container, path, &bytes)
+                .map_err(|it| failure(it.to_string()))?;
+        }
+        Ok(())
+    }
 }

@@ -10,7 +10,10 @@ use libc::{SI_USER, SIGKILL, SIGTERM};
 
 use super::{
     abi::{CloneFlags, Id, SignalInfo},
-    boot::{ClientPipes, load_program, open_captured_streams, open_standard_streams},
+    boot::{
+        ClientPipes, install_network_files, load_program, open_captured_streams,
+        open_standard_streams,
+    },
     kernel::{
         file::pipe::Pipe,
         state::Kernel,
@@ -31,7 +34,7 @@ use crate::supervision::{
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub(crate) struct Supervisor {
     kernel: Kernel,
-    pipes: Option<ClientPipes>,
+    pipes: ClientPipes,
     /// The seed that its random choices follow.
     seed: u64,
     _binding: Option<Rc<Binding>>,
@@ -52,8 +55,12 @@ impl Supervisor {
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
         kernel.recorder.core_prefix.clone_from(&launch.core_prefix);
         kernel.namespace.host().record_in(launch.host_reads.clone(), launch.lookups.clone());
+        if launch.container.is_some() {
+            // On a full disk the program sees what it has left of them.
+            let _ = install_network_files(&mut kernel);
+        }
 
-        let mut pipes = None;
+        let mut pipes = ClientPipes::default();
         if let Some(program) = &launch.program {
             kernel.threads.add_first_process(Tracee::launch(&kernel.session, TABLE.filter())?);
             load_program(&mut kernel, program)
@@ -172,13 +179,14 @@ impl Supervisor {
         self.kernel.describe_threads()
     }
 
-    /// Sends SIGTERM to the first process, or to all if that has detached them.
+    /// Sends the stop signal to the first process, or to all if that has detached them.
     pub(crate) fn terminate(&mut self) {
+        let signal = self.kernel.namespace.mounts().map_or(SIGTERM, |it| it.container.stop_signal);
         let all = self.kernel.threads.processes_of(None);
         let first = self.kernel.threads.first_id();
         let targets = if all.contains(&first) { vec![first] } else { all };
         for id in targets {
-            self.kernel.signal_process(id, SignalInfo::new(SIGTERM, SI_USER, INIT_ID));
+            self.kernel.signal_process(id, SignalInfo::new(signal, SI_USER, INIT_ID));
         }
     }
 
@@ -202,14 +210,15 @@ impl Supervisor {
 
     /// Writes to the standard input of a client program, and returns the number of bytes that fit.
     pub(crate) fn write_input(&mut self, bytes: &[u8]) -> usize {
-        self.pipes.as_ref().and_then(|pipes| pipes.input.put(bytes.to_vec()).ok()).unwrap_or(0)
+        self.pipes.input.as_ref().and_then(|input| input.put(bytes.to_vec()).ok()).unwrap_or(0)
     }
 
     /// Removes what a client program has written to its standard output.
     pub(crate) fn read_output(&mut self) -> Vec<u8> {
         self.pipes
+            .output
             .as_ref()
-            .and_then(|pipes| pipes.output.take(Pipe::CAPACITY).ok())
+            .and_then(|output| output.take(Pipe::CAPACITY).ok())
             .unwrap_or_default()
     }
 }

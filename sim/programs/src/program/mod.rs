@@ -1,7 +1,9 @@
 //! The builder of a role whose nodes run a program.
 
+mod image;
 mod pcap;
 mod roles;
+mod service;
 
 use std::{
     path::{Path, PathBuf},
@@ -18,9 +20,11 @@ use serde::Deserialize;
 
 use crate::{
     host::{directory_copy::DirectoryCopy, executable::CommandLine},
+    image::container::Settings,
     instance::{
         Instance,
-        task::{Action, Check, Definition, test_commands},
+        task::{Action, Check, Definition},
+        test_commands,
     },
     launch::{
         program_log::OVERLAP_BYTES,
@@ -91,11 +95,21 @@ pub enum Restart {
 pub struct Program {
     executable: Option<PathBuf>,
     upgrade: Option<PathBuf>,
+    image: Option<Settings>,
+    /// Whether it has been given arguments, which replace the command of an image.
+    has_arguments: bool,
     recipe: Recipe,
     restart: Option<Restart>,
     after: Vec<String>,
     tasks: Vec<Definition>,
     test_timeout: Option<Duration>,
+    /// The programs of its role's further nodes, and the names of all, if a compose file gives those.
+    replicas: Vec<Program>,
+    host_names: Vec<String>,
+    gaps: Vec<String>,
+    /// Whether its program only keeps a container alive for its test commands.
+    is_driver: bool,
+    must_keep_running: bool,
     /// The first mistake in its options.
     mistake: Option<String>,
 }
@@ -112,11 +126,18 @@ impl Program {
         Self {
             executable: None,
             upgrade: None,
+            image: None,
+            has_arguments: false,
             recipe,
             restart: None,
             after: Vec::new(),
             tasks: Vec::new(),
             test_timeout: None,
+            replicas: Vec::new(),
+            host_names: Vec::new(),
+            gaps: Vec::new(),
+            is_driver: false,
+            must_keep_running: false,
             mistake: None,
         }
     }
@@ -128,6 +149,7 @@ impl Program {
 
     /// Adds arguments.
     pub fn args(mut self, arguments: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.has_arguments = true;
         self.recipe.arguments.extend(arguments.into_iter().map(Into::into));
         self
     }
@@ -150,6 +172,9 @@ impl Program {
 
     /// Copies a directory of the host, of at most 3,000 entries and 128 MiB, to a path in each node's directory.
     pub fn directory(self, path: impl Into<String>, source: impl AsRef<Path>) -> Self {
+        if self.image.is_some() {
+            return self.bind(&path.into(), source.as_ref(), false);
+        }
         match DirectoryCopy::read(source.as_ref(), &[]) {
             Ok(copy) => self
                 .with_file(path.into().trim_end_matches('/'), Contents::Directory(Arc::new(copy))),
@@ -160,6 +185,9 @@ impl Program {
     /// Makes a path in each node's directory a link to a file or a directory of the host. That is read-only, beyond the reach
     /// of faults, and of any size.
     pub fn code(self, path: impl Into<String>, source: impl AsRef<Path>) -> Self {
+        if self.image.is_some() {
+            return self.bind(&path.into(), source.as_ref(), true);
+        }
         match source.as_ref().canonicalize() {
             Ok(source) => self.with_file(
                 path.into().trim_end_matches('/'),
@@ -182,7 +210,8 @@ impl Program {
         subject: &str,
         words: impl IntoIterator<Item: Into<String>>,
     ) -> Option<CommandLine> {
-        match CommandLine::resolve(&Vec::from_iter(words.into_iter().map(Into::into))) {
+        let words: Vec<String> = words.into_iter().map(Into::into).collect();
+        match CommandLine::resolve(&words, self.file_system()) {
             Ok(line) => {
                 self.recipe.commands.push(line.clone());
                 Some(line)
@@ -195,8 +224,8 @@ impl Program {
     }
 
     fn with_file(mut self, path: &str, contents: Contents) -> Self {
-        let relative =
-            path.strip_prefix(&format!("{ROOT}/")).or(path.strip_prefix("./")).unwrap_or(path);
+        let in_root = path.strip_prefix(&format!("{ROOT}/")).filter(|_| self.image.is_none());
+        let relative = in_root.or(path.strip_prefix("./")).unwrap_or(path);
         self.recipe.files.insert(relative.into(), contents);
         self
     }
@@ -318,15 +347,21 @@ impl Program {
     }
 
     /// Adds the test commands of a directory, whose names have prefixes such as `parallel_driver_`, and checks their
-    /// [assertions](Self::assertions).
+    /// [assertions](Self::assertions). For an image, the directory is one of that.
     pub fn test_commands(mut self, directory: impl AsRef<Path>) -> Self {
-        match test_commands(directory.as_ref()) {
+        let commands = self.container().and_then(|container| match container {
+            Some(container) => test_commands::in_image(&container, directory.as_ref()),
+            None => test_commands::on_host(directory.as_ref()),
+        });
+        match commands {
             Ok(commands) => self.tasks.extend(commands),
             Err(error) => return self.with_mistake(error),
         }
 
-        // Their directory is read-only.
-        self.recipe.environment.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert("1".into());
+        // A directory of the host is read-only.
+        if self.image.is_none() {
+            self.recipe.environment.entry("PYTHONDONTWRITEBYTECODE".into()).or_insert("1".into());
+        }
         self.assertions()
     }
 

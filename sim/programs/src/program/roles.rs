@@ -8,13 +8,15 @@ use harness::{
     workload::Requests,
 };
 
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
 use super::{Program, ProgramNode, Restart};
 use crate::{
     host::executable::Executable,
     instance::{
         Entrance, RoleProgram,
         driver::Route,
-        task::{TaskBody, with_test_timeout},
+        task::{Definition, TaskBody, with_test_timeout},
     },
     launch::{assertions::Catalog, recipe::Readiness, setup::Disks, target::UNSUPPORTED},
     operations::{NamedWorkload, vocabulary::JsonVocabulary},
@@ -81,6 +83,10 @@ impl Program {
         !self.tasks.is_empty()
     }
 
+    fn has_program(&self) -> bool {
+        self.executable.is_some() || self.image.is_some()
+    }
+
     fn is_job(&self) -> bool {
         matches!(self.restart, Some(Restart::Never | Restart::OnFailure))
     }
@@ -92,9 +98,7 @@ impl Program {
         entrance: Entrance<S>,
         vocabulary: Option<Arc<dyn Vocabulary>>,
     ) -> Role<ProgramNode<S>> {
-        if matches!(entrance, Entrance::Protocol(..))
-            && (self.executable.is_none() || self.is_job())
-        {
+        if matches!(entrance, Entrance::Protocol(..)) && (!self.has_program() || self.is_job()) {
             self = self.with_mistake(
                 "it takes the requests, so it needs a command that keeps running".into(),
             );
@@ -103,13 +107,26 @@ impl Program {
         let mut duties = Duties::default();
         duties.after = self.after.clone();
         duties.vocabulary = vocabulary;
-        duties.has_no_server = self.executable.is_none() || self.is_job();
+        duties.has_no_server = !self.has_program() || self.is_job() || self.is_driver;
+        duties.host_names = self.host_names.clone();
+        duties.image = self.image.as_ref().map(|settings| settings.image.digest.clone());
+        duties.gaps = self.gaps.clone();
         duties.holds_load = self.is_job()
+            || self.recipe.awaits_set_up
             || matches!(self.recipe.readiness, Some(Readiness::Probe(_) | Readiness::Announced));
+
+        if let Some(health) = self.recipe.health.as_ref().filter(|_| !self.is_job()) {
+            self.tasks.insert(0, Definition::health(name, health.limit));
+        }
+        self.recipe.may_finish &= self.tasks.is_empty() && matches!(entrance, Entrance::None);
+        if self.must_keep_running && self.recipe.health.is_none() {
+            self.tasks.insert(0, Definition::stability(name));
+        }
 
         // A builder cannot fail, so the role carries a mistake until the simulation runs.
         let mut tasks = BTreeMap::new();
-        let resolved = self.resolve_tasks(&mut duties, &mut tasks).and_then(|()| self.resolve());
+        let resolved =
+            self.resolve_tasks(&mut duties, &mut tasks).and_then(|()| self.resolve_all());
         let traits = ProgramTraits {
             fingerprint: resolved.clone().unwrap_or(0),
             has_upgrade: self.upgrade.is_some(),
@@ -121,8 +138,9 @@ impl Program {
         if self.is_job() {
             role = role.reliable();
         }
+        let further = self.replicas.into_iter().map(|replica| replica.recipe);
         role.config(RoleProgram {
-            recipe: self.recipe,
+            recipes: [self.recipe].into_iter().chain(further).map(Arc::new).collect(),
             entrance,
             tasks,
             disks: Disks::default(),
@@ -142,7 +160,7 @@ impl Program {
         }
 
         for definition in &self.tasks {
-            let (task, body) = definition.resolve()?;
+            let (task, body) = definition.resolve(self.file_system())?;
             if let TaskBody::Command(line) = &body {
                 self.recipe.commands.push(line.clone());
             }
@@ -157,9 +175,27 @@ impl Program {
         Ok(())
     }
 
+    /// Resolves its own program and those of its replicas, and returns a hash of all.
+    fn resolve_all(&mut self) -> Result<u64, String> {
+        let mut fingerprint = self.resolve()?;
+        for replica in &mut self.replicas {
+            // The role has added these to its first program alone.
+            replica.recipe.accepts_assertions = self.recipe.accepts_assertions;
+            replica.recipe.may_finish &= self.recipe.may_finish;
+            if let Some(Readiness::Listening(port)) = self.recipe.readiness {
+                replica.recipe.readiness.get_or_insert(Readiness::Listening(port));
+            }
+            fingerprint = xxh3_64_with_seed(&replica.resolve()?.to_le_bytes(), fingerprint);
+        }
+        Ok(fingerprint)
+    }
+
     /// Finds the executables, and returns a hash of them, the commands and the files.
     fn resolve(&mut self) -> Result<u64, String> {
-        if self.is_job() {
+        if self.mistake.is_none() {
+            self.resolve_image()?;
+        }
+        if self.is_job() && (self.mistake.is_none() || self.executable.is_some()) {
             self.resolve_job()?;
         }
         if let Some(mistake) = UNSUPPORTED.map(String::from).or(self.mistake.take()) {
@@ -167,6 +203,11 @@ impl Program {
         }
         self.recipe.validate()?;
         self.recipe.allows_exit |= self.restart == Some(Restart::Always);
+
+        if self.image.is_some() {
+            self.recipe.executable = self.executable.as_ref().map(|it| it.to_string_lossy().into());
+            return Ok(self.recipe.fingerprint(&()));
+        }
 
         let executable = self.executable.as_deref().map(Executable::find).transpose()?;
         let upgrade = self.upgrade.as_deref().map(Executable::find).transpose()?;
@@ -179,6 +220,7 @@ impl Program {
 
     /// Turns the program into the command whose success makes an idle node ready.
     fn resolve_job(&mut self) -> Result<(), String> {
+        self.recipe.readiness.take_if(|readiness| matches!(readiness, Readiness::Healthy));
         if self.mistake.is_none()
             && (self.recipe.readiness.is_some()
                 || self.recipe.allows_exit

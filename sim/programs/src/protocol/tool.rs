@@ -11,7 +11,7 @@ use super::{
     template::{Template, TemplateError, parse_each},
 };
 use crate::{
-    host::executable::CommandLine,
+    host::executable::{CommandLine, FileSystem},
     launch::placeholders::literal,
     operations::{NamedWorkload, Signature},
     supervision::Exit,
@@ -40,6 +40,7 @@ pub struct ToolBuilder {
     commands: BTreeMap<String, Vec<String>>,
     not_applied_codes: Vec<u8>,
     is_concurrent: bool,
+    file_system: FileSystem,
 }
 
 impl ToolBuilder {
@@ -70,6 +71,12 @@ impl ToolBuilder {
         self
     }
 
+    /// Declares that the programs are in the [image](crate::Program::image) of their role, and not on the host.
+    pub fn in_image(mut self) -> Self {
+        self.file_system = FileSystem::Image;
+        self
+    }
+
     /// Returns the tool for a workload.
     ///
     /// # Errors
@@ -77,7 +84,7 @@ impl ToolBuilder {
     /// Fails if an operation has no command, if a program is missing, or if a placeholder is unknown or in a shell's script.
     pub fn build_for<W: NamedWorkload>(self, workload: &W) -> Result<Tool<W>, TemplateError> {
         let commands = parse_each(&self.commands, &workload.signatures(), |words, signature| {
-            ToolCommand::parse(words, signature)
+            ToolCommand::parse(words, signature, self.file_system)
         })?;
         Ok(Tool {
             commands,
@@ -95,8 +102,12 @@ struct ToolCommand {
 }
 
 impl ToolCommand {
-    fn parse(words: &[String], signature: &Signature) -> Result<Self, String> {
-        let line = CommandLine::resolve(words)?;
+    fn parse(
+        words: &[String],
+        signature: &Signature,
+        file_system: FileSystem,
+    ) -> Result<Self, String> {
+        let line = CommandLine::resolve(words, file_system)?;
         let parse = |word: &String| Template::parse(word, signature, Place::Text);
 
         if shell_script(words)

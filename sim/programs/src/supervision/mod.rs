@@ -1,20 +1,14 @@
 //! What a node and the supervisor of its processes exchange.
 
 mod fields;
+pub(crate) mod names;
 pub(crate) mod resources;
 pub(crate) mod stall;
 pub(crate) mod wait_loop;
 
 use std::{
-    cell::RefCell,
-    collections::BTreeSet,
-    fmt,
-    io::Read,
-    net::{Ipv4Addr, Ipv6Addr},
-    ops::Range,
-    path::PathBuf,
-    rc::Rc,
-    time::Duration,
+    cell::RefCell, collections::BTreeSet, fmt, io::Read, ops::Range, path::PathBuf, rc::Rc,
+    sync::Arc, time::Duration,
 };
 
 use harness::{
@@ -23,12 +17,17 @@ use harness::{
 };
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::resources::CORES;
 use self::{
+    names::{NameTable, SharedVolumes},
     resources::Resources,
     stall::{OrderNote, Stall},
 };
-use crate::text::shell_word;
+pub(crate) use self::{
+    names::{address_of, ipv6_of},
+    resources::CORES,
+};
+pub(crate) use crate::image::container::{SDK_FILE, SYSTEM_DIRECTORIES};
+use crate::{image::container::Container, text::shell_word};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
@@ -37,31 +36,20 @@ pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run",
 /// The maximum number of distinct gaps that one start reports.
 pub(crate) const MAX_GAPS: usize = 64;
 
-/// The file to which Antithesis's SDKs write, and its directory.
-pub(crate) const SDK_FILE: &str = "/dev/antithesis/sdk.jsonl";
+/// The directory of the file to which Antithesis's SDKs write.
 pub(crate) const SDK_DIRECTORY: &str = "/dev/antithesis";
 
 /// The directory that has a link to each program of the user's `PATH`. That variable itself would make a run depend on the shell.
 pub(crate) const USER_PROGRAMS: &str = "/dev/path";
 
-pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
-    Ipv4Addr::new(10, 0, 0, u8::try_from(node).expect("a run has at most 100 hosts"))
-}
-
-pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
-    const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
-
-    Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
-}
-
 /// The arguments of `execve`.
 #[derive(Debug)]
 pub(crate) struct ProcessArguments {
-    /// The first is the absolute path of the executable.
+    /// The first is the absolute path of the executable, or in a container any name for it.
     pub(crate) words: Vec<String>,
     /// The variables, as `NAME=value`.
     pub(crate) environment: Vec<String>,
-    /// Its working directory, if that is one of the host.
+    /// Its working directory, if that is one of the host or of a container.
     pub(crate) directory: Option<String>,
     /// With this, the first word names one of the node's own files, which is a copy of this ELF file of the host.
     pub(crate) original: Option<String>,
@@ -107,6 +95,10 @@ pub(crate) struct Launch {
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,
+    pub(crate) names: Arc<NameTable>,
+    /// With this, it runs in an image, and sees nothing of the host.
+    pub(crate) container: Option<Arc<Container>>,
+    pub(crate) shared_volumes: Rc<SharedVolumes>,
     /// The paths of the host that it sees even in a temporary directory, and of which it may change a copy.
     pub(crate) host_paths: Vec<String>,
     /// The paths among those that are missing when it starts.

@@ -1,6 +1,7 @@
 //! Text for messages that quote a user's or a program's input.
 
 pub(crate) mod file;
+pub(crate) mod path;
 
 use harness::low_level::text::one_line;
 

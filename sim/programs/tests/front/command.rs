@@ -104,16 +104,20 @@ impl Directory {
     }
 
     pub(crate) fn run(&self, arguments: &str) -> Output {
-        let output = self.command(arguments).output().unwrap();
-        Output {
+        Output::of(&mut self.command(arguments))
+    }
+}
+
+impl Output {
+    pub(crate) fn of(command: &mut Command) -> Self {
+        let output = command.output().unwrap();
+        Self {
             code: output.status.code().expect("an exit without a signal"),
             stdout: String::from_utf8(output.stdout).unwrap(),
             stderr: String::from_utf8(output.stderr).unwrap(),
         }
     }
-}
 
-impl Output {
     #[track_caller]
     pub(crate) fn exits_with(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{}\n{}", self.stdout, self.stderr);

@@ -18,6 +18,7 @@ mod exec;
 mod exports;
 mod history;
 mod history_formats;
+mod images;
 mod overlaps;
 mod own_operations;
 mod prefix_cache;

@@ -82,3 +82,8 @@ fn mutated_files_load_or_get_an_error() {
 fn mutated_replies_are_decoded_or_rejected() {
     assert_survives("reply", fuzz::reply);
 }
+
+#[test]
+fn mutated_images_are_read_or_get_an_error() {
+    assert_survives("image", fuzz::image);
+}

@@ -12,7 +12,10 @@ use super::tools::{deploy, run};
 fn shell_scripts_pass_shellcheck() {
     let Some(shellcheck) = find_or_install("shellcheck", &conda("shellcheck")) else { return };
     let files = WalkDir::new(deploy("")).into_iter().map(|entry| entry.unwrap().into_path());
-    let is_script = |path: &_| fs::read(path).is_ok_and(|text| text.starts_with(b"#!/bin/sh"));
+    let is_script = |path: &_| {
+        fs::read(path)
+            .is_ok_and(|text| text.starts_with(b"#!/bin/sh") || text.starts_with(b"#!/bin/bash"))
+    };
     let scripts: Vec<_> = files.filter(is_script).collect();
     assert!(scripts.len() >= 4, "{scripts:?}");
     let others = [
@@ -25,7 +28,12 @@ fn shell_scripts_pass_shellcheck() {
         "../tests/verify/only-package.sh",
     ]
     .map(deploy);
-    run(Command::new(shellcheck).args(scripts).args(others));
+    let of_images = ["../sim/programs/examples/compose", "../sim/programs/tests/front/images"]
+        .into_iter()
+        .flat_map(|directory| WalkDir::new(deploy(directory)))
+        .map(|entry| entry.unwrap().into_path())
+        .filter(|path| path.extension().is_some_and(|it| it == "sh") || is_script(path));
+    run(Command::new(shellcheck).arg("-x").args(scripts).args(others).args(of_images));
 }
 
 #[test]

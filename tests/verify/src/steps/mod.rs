@@ -272,6 +272,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
             .reading(paths(PAGES))
             .part_of(&["unmodified"]),
         ignored("stacks", "servers", "stacks::").reading(paths(PAGES)),
+        ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
         ignored("cpython", "programs", "cpython::"),
         ignored("runners", "programs", "runners::"),
         ignored("semver", "compatibility", "semver::"),

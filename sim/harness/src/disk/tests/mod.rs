@@ -1,5 +1,6 @@
 //! Tests of the simulated disk's guarantees and faults.
 
+mod base;
 mod contract;
 mod faults;
 mod power;

@@ -3,11 +3,7 @@
 use std::io::ErrorKind;
 
 use super::random;
-use crate::disk::{
-    quota::Quota,
-    sparse::SparseBytes,
-    tree::{InodeKind, Tree},
-};
+use crate::disk::{quota::Quota, sparse::SparseBytes, status::InodeKind, tree::Tree};
 
 /// Some pages, so that ranges begin and end within them, at their bounds and in holes.
 const SPAN: usize = 5 * 4_096;

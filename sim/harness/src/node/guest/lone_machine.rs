@@ -36,7 +36,7 @@ pub struct LoneMachine {
 impl LoneMachine {
     /// Creates a machine with a host name and an empty disk.
     pub fn new(name: &str, seed: u64) -> Self {
-        let topology = Topology(vec![RoleSize { name: name.into(), nodes: 1, spares: 0 }]);
+        let topology = Topology(vec![RoleSize::new(name, 1, 0)]);
         Self::of_site(1, Site::new(topology, 0, Vec::new()), seed, Duration::from_micros(START_US))
     }
 

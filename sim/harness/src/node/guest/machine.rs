@@ -1,6 +1,8 @@
 //! A guest's access to its machine during a step.
 
-use std::{any::Any, fmt::Display, io::IsTerminal as _, ops::Range, sync::Arc, time::Duration};
+use std::{
+    any::Any, fmt::Display, io::IsTerminal as _, ops::Range, rc::Rc, sync::Arc, time::Duration,
+};
 
 use super::network::Network;
 use crate::{
@@ -66,6 +68,19 @@ impl Machine<'_> {
     /// Returns the role's configuration of the type `T`.
     pub fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
         self.context.site.config()
+    }
+
+    /// Returns the run's one value of a type, which all nodes share and no fault reaches. Outside a run it is a new one.
+    pub fn run_memory<T: Any + Default>(&self) -> Rc<T> {
+        let Some(link) = ProcessLink::current() else { return Rc::default() };
+        let values = &mut *link.run.guest_memory.borrow_mut();
+        if let Some(value) = values.iter().find_map(|value| value.clone().downcast().ok()) {
+            return value;
+        }
+
+        let value = Rc::new(T::default());
+        values.push(value.clone());
+        value
     }
 
     /// Returns a seed that differs for each process of a run. It changes at the end of a boot that other runs share.

@@ -21,8 +21,9 @@ pub use super::{
 };
 pub use crate::{
     disk::{
+        base::{BaseInode, BaseTree},
         inode::Inode,
-        tree::{InodeKind, InodeStatus, InodeTimes},
+        status::{InodeKind, InodeStatus, InodeTimes, Owner},
         volume::Volume,
     },
     platform::{

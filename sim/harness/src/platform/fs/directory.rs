@@ -12,7 +12,7 @@ use super::{
     metadata::{FileType, Metadata},
     path::{ROOT, current_volume, resolve},
 };
-use crate::disk::tree::InodeKind;
+use crate::disk::status::InodeKind;
 
 /// Describes a file or a directory.
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {

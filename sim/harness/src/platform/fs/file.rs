@@ -17,7 +17,7 @@ use super::{
     metadata::Metadata,
     path::{current_volume, has_trailing_slash, resolve},
 };
-use crate::disk::{inode::Inode, tree::InodeKind};
+use crate::disk::{inode::Inode, status::InodeKind};
 
 /// The error number of a read or a write for which a file was not opened. It has no `ErrorKind`.
 const BAD_DESCRIPTOR: i32 = 9;

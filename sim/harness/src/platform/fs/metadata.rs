@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::disk::tree::{InodeKind, InodeStatus};
+use crate::disk::status::{InodeKind, InodeStatus};
 
 /// The counterpart of `std::fs::Metadata`.
 #[derive(Clone, Debug)]

@@ -7,7 +7,7 @@ use std::{
     rc::Rc,
 };
 
-use crate::disk::{tree::InodeKind, volume::Volume};
+use crate::disk::{status::InodeKind, volume::Volume};
 
 /// The absolute path of a node's directory.
 pub const ROOT: &str = "/data";

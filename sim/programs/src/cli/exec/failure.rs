@@ -112,6 +112,11 @@ impl Failure<'_> {
             calls: _,
             cores: _,
             verbose: _,
+            image,
+            mount,
+            entrypoint,
+            user,
+            workdir,
             command,
         } = self.arguments;
 
@@ -124,6 +129,16 @@ impl Failure<'_> {
         words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
         words.extend(disk.map(|bytes| format!("--disk {bytes}")));
         words.extend(memory.map(|bytes| format!("--memory {bytes}")));
+
+        let options =
+            [("image", image), ("entrypoint", entrypoint), ("user", user), ("workdir", workdir)];
+        for (flag, value) in options {
+            words.extend(
+                value.iter().map(|value| format!("--{flag} {}", shell_word(value.as_ref()))),
+            );
+        }
+        words.extend(mount.iter().map(|mount| format!("--mount {}", shell_word(mount.as_ref()))));
+
         words.push("--".into());
         words.extend(command.iter().map(|word| shell_word(word.as_ref())));
         words.join(" ")

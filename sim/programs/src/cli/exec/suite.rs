@@ -11,9 +11,13 @@ use super::{
 };
 use crate::{
     cli::arguments::Exec,
-    exec::{Command, Ending, job::Job},
+    exec::{Command, Ending, job::Job, project::SAVE_DIRECTORY},
+    image::{
+        container::{Mount, Settings, Source},
+        source::Sources,
+    },
     launch::target::UNSUPPORTED,
-    text::unknown,
+    text::{excerpt, unknown},
 };
 
 #[derive(Clone)]
@@ -35,6 +39,15 @@ impl Suite {
     pub(super) fn prepare(arguments: &Exec) -> Result<Self, String> {
         if let Some(reason) = UNSUPPORTED {
             return Err(reason.into());
+        }
+
+        if let Some(reference) = &arguments.image {
+            let job = prepare(in_image(reference, arguments)?, arguments)?;
+            return Ok(Self {
+                runner: None,
+                programs: vec![Program { name: None, job }],
+                _scratch: None,
+            });
         }
 
         let (program, words) = arguments.command.split_first().expect("the command is required");
@@ -107,6 +120,28 @@ impl Suite {
     pub(super) fn exit_code(&self, ending: &Ending) -> u8 {
         self.runner.map_or(ending.exit_code(), |runner| runner.exit_code(ending))
     }
+}
+
+fn in_image(reference: &str, arguments: &Exec) -> Result<Command, String> {
+    let mounts = arguments.mount.iter().map(|text| parse_mount(text)).collect::<Result<_, _>>()?;
+    let settings = Settings {
+        entrypoint: arguments.entrypoint.clone().map(|program| vec![program]),
+        user: arguments.user.clone(),
+        directory: arguments.workdir.clone(),
+        mounts,
+        excluded: Path::new(SAVE_DIRECTORY).canonicalize().into_iter().collect(),
+        ..Settings::new(Sources::new(Path::new(""), None).find(reference)?)
+    };
+    Ok(Command::of_image(Ok(settings)).args(&arguments.command))
+}
+
+fn parse_mount(text: &str) -> Result<Mount, String> {
+    let failure = |cause: &str| format!("--mount {}: {cause}", excerpt(text.as_bytes()));
+    let paths = text.strip_suffix(":ro").unwrap_or(text);
+    let (source, target) = paths.rsplit_once(':').ok_or_else(|| failure("expected SOURCE:PATH"))?;
+
+    let source = Path::new(source).canonicalize().map_err(|error| failure(&error.to_string()))?;
+    Ok(Mount { target: target.into(), source: Source::Bind(source), is_read_only: paths != text })
 }
 
 /// Returns whether an argument or a variable has a path that begins at the node's own directory.

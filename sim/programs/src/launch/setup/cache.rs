@@ -13,6 +13,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+use super::changes::Changes;
 use crate::{
     host::{
         cache::{CacheEntry, EntryKind},
@@ -36,15 +37,22 @@ pub(super) struct Reports {
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreparedDisk {
     pub(super) tree: FileTree,
+    /// In a container, the tree has only the new files.
+    pub(super) changes: Changes,
     pub(super) reports: Reports,
     /// Its uses of the host, each with a hash of what it has found.
     inputs: Vec<(Lookup, Option<u64>)>,
 }
 
 impl PreparedDisk {
-    pub(super) fn new(tree: FileTree, reports: Reports, lookups: BTreeSet<Lookup>) -> Self {
+    pub(super) fn new(
+        tree: FileTree,
+        changes: Changes,
+        reports: Reports,
+        lookups: BTreeSet<Lookup>,
+    ) -> Self {
         let inputs = lookups.iter().map(|lookup| (lookup.clone(), hash_of(lookup))).collect();
-        Self { tree, reports, inputs }
+        Self { tree, changes, reports, inputs }
     }
 
     /// Iterates over the files of the host that the set-up has used.

@@ -4,34 +4,38 @@
 //! whether that copy is new or comes from the cache.
 
 mod cache;
+mod changes;
+mod first_start;
+mod limits;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use harness::guest::{HostReads, LoneMachine, Machine};
+use harness::guest::{HostReads, LoneMachine, Machine, Volume};
 use xxhash_rust::xxh3::xxh3_64;
 
-use self::cache::{Cache, PreparedDisk, Reports};
+use self::{
+    cache::{Cache, PreparedDisk, Reports},
+    changes::Changes,
+    first_start::FirstStart,
+    limits::{REAL_TIME_LIMIT, TIME_LIMIT},
+};
 use super::{
     assertions::{Catalog, cut_off},
     node_command::NodeCommand,
     placeholders::View,
+    program_log::ProgramLog,
     recipe::Recipe,
     target::Supervisor,
 };
 use crate::{
     host::file_tree::FileTree,
+    image::container::Storage,
     supervision::{Exit, Launch, Lookups, resources::remedy},
 };
-
-/// The simulated time within which all steps must end. They end before any run begins, so no clock goes back.
-const TIME_LIMIT: Duration = Duration::from_secs(300);
-
-/// The real time after which a step that keeps busy counts as endless.
-const REAL_TIME_LIMIT: Duration = Duration::from_secs(600);
 
 const MAX_SDK_BYTES: usize = 16 << 20;
 
@@ -47,7 +51,7 @@ impl Disks {
         view: View<'_>,
         machine: &mut Machine<'_>,
     ) -> Result<Vec<String>, String> {
-        if recipe.setup.is_empty() {
+        if recipe.setup.is_empty() && !recipe.initializes_once {
             return recipe.install(machine.volume(), view).map(|()| Vec::new());
         }
 
@@ -68,8 +72,13 @@ impl Disks {
                 reads.add_file(path);
             }
         }
-        recipe.limit_disk(machine.volume());
-        disk.tree.install(machine.volume(), "")?;
+
+        let volume = machine.volume();
+        match &recipe.container {
+            Some(container) => recipe.install_image(volume, container),
+            None => recipe.limit_disk(volume),
+        }
+        disk.changes.install(&disk.tree, volume)?;
         Ok(disk.reports.sdk_lines.clone())
     }
 }
@@ -80,12 +89,12 @@ fn load_or_prepare(
     node: &Machine<'_>,
 ) -> Result<PreparedDisk, String> {
     // A change to the role's other commands must not cost a new set-up.
-    let recipe = &Recipe {
-        executable: None,
-        arguments: Vec::new(),
-        commands: recipe.setup.clone(),
-        ..recipe.clone()
-    };
+    let mut recipe = Recipe { commands: recipe.setup.clone(), ..recipe.clone() };
+    if !recipe.initializes_once {
+        recipe.executable = None;
+        recipe.arguments.clear();
+    }
+    let recipe = &recipe;
 
     let name = &view.hosts[view.node as usize - 1];
     let mut launch = recipe.launch(view, xxh3_64(name.as_bytes()), false)?;
@@ -96,6 +105,7 @@ fn load_or_prepare(
         view.roles,
         &launch.read_only,
         recipe.accepts_assertions,
+        recipe.initializes_once.then_some((&recipe.readiness, recipe.start_limit)),
     );
     let cache = Cache::open(recipe.fingerprint(&inputs));
     if let Some(disk) = cache.as_ref().and_then(Cache::load) {
@@ -120,6 +130,11 @@ fn prepare(
     launch: &mut Launch,
     node: &Machine<'_>,
 ) -> Result<PreparedDisk, String> {
+    let mut mounts = recipe.container.iter().flat_map(|container| &container.mounts);
+    if mounts.any(|mount| matches!(mount.storage, Storage::Shared(_))) {
+        return Err("a set-up runs alone, so its role cannot have a shared volume".into());
+    }
+
     let mut host = LoneMachine::preceding(node, launch.seed, TIME_LIMIT);
     let volume = host.machine().volume().clone();
     recipe.install(&volume, view)?;
@@ -133,6 +148,20 @@ fn prepare(
             .map_err(|violation| violation.what)?;
 
     let mut reports = Reports::default();
+    if recipe.initializes_once {
+        let mut start = FirstStart {
+            recipe,
+            host: &mut host,
+            supervisor: &mut supervisor,
+            node,
+            log: ProgramLog::default(),
+            began: Instant::now(),
+        };
+        if let Err(what) = start.run() {
+            return unprepared(recipe, view, node, &what);
+        }
+    }
+
     for (number, step) in (1..).zip(&recipe.setup) {
         let subject = format!("set-up step {number}, `{}`,", step.name());
         let mut command =
@@ -152,9 +181,33 @@ fn prepare(
         return Err(format!("its set-up fills its disk: {error}. {}", remedy("disk", false)));
     }
 
-    let tree = FileTree::capture(&volume)
-        .map_err(|error| format!("cannot copy the disk of its set-up: {error}"))?;
-    Ok(PreparedDisk::new(tree, reports, lookups.take()))
+    let (tree, changes) = capture(recipe, &volume)?;
+    Ok(PreparedDisk::new(tree, changes, reports, lookups.take()))
+}
+
+fn capture(recipe: &Recipe, volume: &Volume) -> Result<(FileTree, Changes), String> {
+    let captured = match &recipe.container {
+        Some(container) => Changes::capture(volume, &container.root),
+        None => FileTree::capture_where(volume, |_, _| true).map(|it| (it, Changes::default())),
+    };
+    captured.map_err(|error| format!("cannot copy the disk of its set-up: {error}"))
+}
+
+/// Returns the disk of a container whose first start has failed alone. It may well succeed among the others.
+fn unprepared(
+    recipe: &Recipe,
+    view: View<'_>,
+    node: &Machine<'_>,
+    what: &str,
+) -> Result<PreparedDisk, String> {
+    let mut host = LoneMachine::preceding(node, 0, TIME_LIMIT);
+    let volume = host.machine().volume().clone();
+    recipe.install(&volume, view)?;
+
+    let (tree, changes) = capture(recipe, &volume)?;
+    let gap = format!("is left to each run, because the container {what} (`initialize`)");
+    let reports = Reports { gaps: vec![gap], sdk_lines: Vec::new() };
+    Ok(PreparedDisk::new(tree, changes, reports, BTreeSet::new()))
 }
 
 fn run_to_end(
@@ -164,7 +217,7 @@ fn run_to_end(
     reports: &mut Reports,
     show: impl Fn(Duration, Option<&str>),
 ) -> Result<(), String> {
-    let began = std::time::Instant::now();
+    let began = Instant::now();
     let catalog = Catalog::default();
     let mut sdk_bytes = 0;
     show(host.machine().uptime(), None);

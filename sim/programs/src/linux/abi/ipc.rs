@@ -3,7 +3,7 @@
 use libc::{c_int, mode_t};
 use zerocopy::{FromBytes, Immutable, IntoBytes};
 
-use super::machine::{Id, USER_ID};
+use super::machine::Id;
 
 /// An `ipc_perm`.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
@@ -16,8 +16,8 @@ pub(crate) struct IpcOwner {
 }
 
 impl IpcOwner {
-    pub(crate) fn new(key: c_int, mode: mode_t) -> Self {
-        Self { key, users_and_groups: [USER_ID; 4], mode, _reserved: [0; 3] }
+    pub(crate) fn new(key: c_int, mode: mode_t, (user, group): (u32, u32)) -> Self {
+        Self { key, users_and_groups: [user, group, user, group], mode, _reserved: [0; 3] }
     }
 }
 

@@ -11,8 +11,8 @@ use super::{
     process::{Rlimit, Rusage, Sysinfo, Tms, Utsname},
     signal::{SignalInfo, SignalfdInfo},
     socket::{
-        ControlHeader, Credentials, Ipv4Endpoint, Ipv4PacketInfo, Ipv6Endpoint, Ipv6PacketInfo,
-        Linger, MessageHeader,
+        ControlHeader, Ipv4Endpoint, Ipv4PacketInfo, Ipv6Endpoint, Ipv6PacketInfo, Linger,
+        MessageHeader, Ucred,
     },
     time::{Itimerspec, Itimerval},
 };
@@ -62,7 +62,7 @@ same_layout!(ControlHeader, libc::cmsghdr, kind = cmsg_type);
 same_layout!(Ipv4PacketInfo, libc::in_pktinfo, local = ipi_spec_dst);
 same_layout!(Ipv6PacketInfo, libc::in6_pktinfo, interface = ipi6_ifindex);
 same_layout!(Linger, libc::linger, seconds = l_linger);
-same_layout!(Credentials, libc::ucred, user = uid);
+same_layout!(Ucred, libc::ucred, user = uid);
 same_layout!(NetlinkAddress, libc::sockaddr_nl, process = nl_pid);
 same_layout!(NetlinkHeader, libc::nlmsghdr, sequence = nlmsg_seq);
 same_layout!(InterfaceValue, libc::ifreq, value = ifr_ifru);

@@ -14,7 +14,6 @@ mod ipc;
 mod layouts;
 mod machine;
 mod netlink;
-mod path;
 mod process;
 mod signal;
 mod socket;
@@ -22,5 +21,6 @@ mod time;
 
 pub(crate) use self::{
     argument::*, control::*, core_file::*, error::*, file::*, flags::*, inotify::*, ipc::*,
-    machine::*, netlink::*, path::*, process::*, signal::*, socket::*, time::*,
+    machine::*, netlink::*, process::*, signal::*, socket::*, time::*,
 };
+pub(crate) use crate::text::path::{is_utf8_path, path_bytes, path_text};

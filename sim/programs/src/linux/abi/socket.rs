@@ -10,7 +10,7 @@ use super::{
     argument::{Argument, UserPtr, padded, split_structure},
     file::Buffer,
     flags::OFlag,
-    machine::{Id, USER_ID},
+    machine::Id,
     netlink::NetlinkAddress,
 };
 
@@ -96,19 +96,15 @@ pub(crate) struct Linger {
 /// A `ucred`.
 #[derive(Clone, Copy, PartialEq, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]
-pub(crate) struct Credentials {
+pub(crate) struct Ucred {
     pub(crate) process: Id,
     pub(crate) user: u32,
     pub(crate) group: u32,
 }
 
-impl Credentials {
+impl Ucred {
     /// Those of a socket without a peer on this node.
     pub(crate) const NONE: Self = Self { process: 0, user: u32::MAX, group: u32::MAX };
-
-    pub(crate) fn of(process: Id) -> Self {
-        Self { process, user: USER_ID, group: USER_ID }
-    }
 }
 
 /// An `in_pktinfo`.

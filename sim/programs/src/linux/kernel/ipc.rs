@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use derive_where::derive_where;
+use harness::guest::Owner;
 use libc::{IPC_CREAT, IPC_EXCL, IPC_NOWAIT, IPC_PRIVATE, SEM_UNDO, c_int};
 use nix::errno::Errno;
 
@@ -29,6 +30,7 @@ impl<T> IpcTable<T> {
         &mut self,
         key: c_int,
         flags: c_int,
+        creator: Owner,
         create: impl FnOnce() -> Result<T, Errno>,
     ) -> Result<c_int, Errno> {
         let existing = self.objects.iter().find(|(_, (owner, _))| owner.key == key);
@@ -46,7 +48,7 @@ impl<T> IpcTable<T> {
         }
 
         self.last_id += 1;
-        let owner = IpcOwner::new(key, flags.cast_unsigned() & 0o777);
+        let owner = IpcOwner::new(key, flags.cast_unsigned() & 0o777, creator);
         self.objects.insert(self.last_id, (owner, create()?));
         Ok(self.last_id)
     }

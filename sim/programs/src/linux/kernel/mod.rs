@@ -16,6 +16,7 @@
 
 pub(crate) mod channel;
 pub(crate) mod clock;
+pub(crate) mod credentials;
 pub(crate) mod descriptors;
 mod entropy;
 pub(crate) mod file;

@@ -13,6 +13,7 @@ use super::{
     entropy::Entropy,
     file::{fifo::Fifos, interface::Context},
     fs::{
+        claims::Claim,
         dentries::Dentries,
         locks::Locks,
         namespace::{Namespace, TemporaryFiles},
@@ -22,9 +23,10 @@ use super::{
     memory::{limit::memory_limit, page_cache::PageCache},
     net::stack::NetworkStack,
     recorder::Recorder,
-    threads::table::Threads,
+    threads::{process::INIT_ID, table::Threads},
 };
 use crate::{
+    image::container::Container,
     linux::{
         abi::{Id, SECOND_NS},
         platform::Session,
@@ -35,6 +37,8 @@ use crate::{
 /// The monotonic clock after a boot. Some programs take zero for "never".
 const BOOT_NS: u64 = 1_000 * SECOND_NS;
 const FIRST_ID: Id = 1_000;
+/// The id of a container's program if an init starts it, as under Docker.
+const ID_AFTER_INIT: Id = 7;
 
 /// The state of the machine that belongs to no process.
 #[derive(Default)]
@@ -64,6 +68,17 @@ impl Remains {
             stopped_at: volume.elapsed(),
         }
     }
+
+    /// Keeps only what belongs to the machine. Each start of a container has new namespaces.
+    fn for_container(self, container: &Container, volume: &Volume) -> Self {
+        Self {
+            machine: MachineState { boot_id: self.machine.boot_id, ..MachineState::default() },
+            temporary: TemporaryFiles::of_container(volume, container),
+            first_id: if container.has_init { ID_AFTER_INIT } else { INIT_ID },
+            monotonic: self.monotonic,
+            stopped_at: self.stopped_at,
+        }
+    }
 }
 
 pub(crate) struct Kernel {
@@ -81,6 +96,8 @@ pub(crate) struct Kernel {
     pub(crate) fifos: Fifos,
     pub(crate) machine: MachineState,
     pub(crate) locks: Locks,
+    /// The claims on shared files that last until it stops.
+    pub(crate) claims: Vec<Claim>,
     pub(crate) network: NetworkStack,
     pub(crate) entropy: Entropy,
     pub(crate) recorder: Recorder,
@@ -97,12 +114,16 @@ impl Kernel {
 
     /// Creates a kernel without a process.
     pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
-        volume.set_quota(launch.resources.max_disk_bytes(), ROOT);
+        let point = if launch.container.is_some() { "" } else { ROOT };
+        volume.set_quota(launch.resources.max_disk_bytes(), point);
 
         let remains = volume.kernel_memory::<Mutex<Option<Remains>>>();
         let earlier = remains.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Remains { machine, temporary, first_id, monotonic, stopped_at } =
-            earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));
+        let mut earlier = earlier.unwrap_or_else(|| Remains::after_boot(launch.seed, &volume));
+        if let Some(container) = &launch.container {
+            earlier = earlier.for_container(container, &volume);
+        }
+        let Remains { machine, temporary, first_id, monotonic, stopped_at } = earlier;
         let downtime = volume.elapsed().saturating_sub(stopped_at).as_nanos() as u64;
 
         // A core needs real processes.
@@ -126,6 +147,7 @@ impl Kernel {
             fifos: Fifos::default(),
             machine,
             locks: Locks::default(),
+            claims: Vec::new(),
             network,
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
@@ -144,6 +166,7 @@ impl Kernel {
     pub(crate) fn with_context<T>(&mut self, operation: impl FnOnce(&mut Context<'_>) -> T) -> T {
         let mut context = Context {
             process: self.threads.process_id(),
+            sender: self.threads.sender(),
             signals: self.threads.pending(),
             page_cache: &self.page_cache,
             network: &mut self.network,

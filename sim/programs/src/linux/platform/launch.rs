@@ -28,8 +28,10 @@ use super::{
 };
 use crate::linux::abi::{Rlimit, STACK_BYTES, SignalSet};
 
-/// The real descriptor of the file that a process maps. It has no higher one, and the lower ones are not used.
+/// The real descriptor of the file that a process maps. The lower ones are not used.
 pub(crate) const REAL_DESCRIPTOR: u64 = 3;
+/// The real descriptor from which the kernel takes the dynamic loader of a container's program.
+pub(crate) const LOADER_DESCRIPTOR: u64 = 4;
 
 fn forbidden(what: &str, error: impl std::fmt::Display) -> Violation {
     let message = format!(

@@ -15,7 +15,7 @@ use super::{
     },
     instructions::{Emulated, emulate_instruction},
     launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
-    loaded_program::{LoadedProgram, prepare_program},
+    loaded_program::{LoadedProgram, StartIds, prepare_program},
     loop_heads::{self, Finding, Inquiry},
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
     seccomp::Filter,
@@ -119,6 +119,7 @@ impl LiveThread {
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
+        ids: StartIds,
     ) -> Result<LoadedProgram, Errno> {
         // The leader makes the call, so that no real id changes.
         if self.thread != self.leader {
@@ -147,7 +148,7 @@ impl LiveThread {
         if self.thread.read_value::<u64>(self.registers.rip).is_err() {
             damaged_executable();
         }
-        prepare_program(self.thread, &self.registers)
+        prepare_program(self.thread, &self.registers, ids)
     }
 
     /// Creates a thread or a process, which continues after this thread's call.

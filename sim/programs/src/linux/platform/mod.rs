@@ -21,6 +21,7 @@ mod loop_heads;
 mod memory_usage;
 mod memory_watch;
 mod processes;
+mod program_copy;
 mod protection;
 mod ptrace;
 mod seccomp;
@@ -38,11 +39,12 @@ pub(crate) use self::{
     core_file::{CoreProcess, CoreThread, FatalSignal},
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
-    launch::REAL_DESCRIPTOR,
+    launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
     live_thread::{Resumption, Trap},
-    loaded_program::LoadedProgram,
+    loaded_program::{LoadedProgram, StartIds},
     loop_heads::{Finding, Inquiry},
     memory_watch::MemoryLimit,
+    program_copy::keep_copy,
     protection::trap_write_access,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,

@@ -15,8 +15,9 @@ use super::{
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
     live_thread::{LiveThread, Resumption, Trap},
-    loaded_program::LoadedProgram,
+    loaded_program::{LoadedProgram, StartIds},
     processes::Handle,
+    program_copy::while_busy,
     ptrace::{NO_CALL, SYSCALL},
     seccomp::Filter,
     shared_memory::SharedMemory,
@@ -102,12 +103,14 @@ impl Tracee {
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
+        ids: StartIds,
     ) -> Result<LoadedProgram, Errno> {
         // A launched process has the registers of a shell, which differ between runs.
         let (program, call) = self.session.ask(
-            (self.handle, path.to_owned(), arguments, environment),
-            |real, (handle, path, arguments, environment)| {
-                let program = real.thread(*handle).execute(path, *arguments, *environment)?;
+            (self.handle, path.to_owned(), arguments, environment, ids),
+            |real, (handle, path, arguments, environment, ids)| {
+                let thread = real.thread(*handle);
+                let program = while_busy(|| thread.execute(path, *arguments, *environment, *ids))?;
                 real.borrowers.remove(&real.threads[handle].leader);
                 Ok::<_, Errno>((program, real.threads[handle].call()))
             },

@@ -11,6 +11,7 @@ use super::{
         attributes, capabilities, descriptors, durability, exec, futex, identity, inotify, io, ipc,
         locks, memory, messages, names, open, pidfd, poll, process, scheduling, signal, socket,
         splice, status, system, time, timers,
+        users::{self, GROUPS, USERS},
     },
     row::{Polls, Row, emulated, ignored, partial, passed_through, refused},
 };
@@ -24,6 +25,7 @@ use crate::linux::{
     },
 };
 
+const NOT_PRIVILEGED: &str = "It needs a capability that no program has";
 const OLDER_CALL: &str = "Libraries fall back to an older call";
 
 pub(crate) fn sections() -> Vec<(&'static str, Vec<Row>)> {
@@ -195,6 +197,12 @@ fn status_calls() -> Vec<Row> {
         refused(Sysno::listxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
         refused(Sysno::llistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
         refused(Sysno::flistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, POINTER, SIZE]),
+        refused(Sysno::setxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
+        refused(Sysno::lsetxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
+        refused(Sysno::fsetxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, PATH]),
+        refused(Sysno::removexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
+        refused(Sysno::lremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
+        refused(Sysno::fremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, PATH]),
     ]
 }
 
@@ -361,10 +369,8 @@ fn time_calls() -> Vec<Row> {
         emulated(Sysno::clock_getres, time::clock_getres).shows(0, &[CLOCK]),
         emulated(Sysno::nanosleep, time::nanosleep),
         emulated(Sysno::clock_nanosleep, time::clock_nanosleep).shows(0, &[CLOCK, TIMER_FLAGS]),
-        refused(Sysno::clock_settime, Errno::EPERM, "The user is not root")
-            .shows(0, &[CLOCK, POINTER]),
-        refused(Sysno::settimeofday, Errno::EPERM, "The user is not root")
-            .shows(0, &[POINTER, POINTER]),
+        refused(Sysno::clock_settime, Errno::EPERM, NOT_PRIVILEGED).shows(0, &[CLOCK, POINTER]),
+        refused(Sysno::settimeofday, Errno::EPERM, NOT_PRIVILEGED).shows(0, &[POINTER, POINTER]),
         partial(Sysno::setitimer, timers::setitimer, "No timers on CPU time"),
         partial(Sysno::timer_create, timers::timer_create, "No timers on CPU time")
             .shows(0, &[CLOCK]),
@@ -393,24 +399,25 @@ fn system_calls() -> Vec<Row> {
         emulated(Sysno::getsid, identity::getsid),
         emulated(Sysno::setsid, identity::setsid),
         emulated(Sysno::umask, identity::umask).shows(0, &[MODE]).returns(MODE),
-        emulated(Sysno::getuid, identity::getuid),
-        emulated(Sysno::geteuid, identity::getuid),
-        emulated(Sysno::getgid, identity::getuid),
-        emulated(Sysno::getegid, identity::getuid),
-        emulated(Sysno::getresuid, identity::getresuid),
-        emulated(Sysno::getresgid, identity::getresuid),
-        emulated(Sysno::setuid, identity::setuid),
-        emulated(Sysno::setgid, identity::setuid),
-        emulated(Sysno::setreuid, identity::setreuid),
-        emulated(Sysno::setregid, identity::setreuid),
-        emulated(Sysno::setresuid, identity::setresuid),
-        emulated(Sysno::setresgid, identity::setresuid),
+        emulated(Sysno::getuid, users::getuid::<USERS>),
+        emulated(Sysno::getgid, users::getuid::<GROUPS>),
+        emulated(Sysno::geteuid, users::geteuid::<USERS>),
+        emulated(Sysno::getegid, users::geteuid::<GROUPS>),
+        emulated(Sysno::getresuid, users::getresuid::<USERS>),
+        emulated(Sysno::getresgid, users::getresuid::<GROUPS>),
+        emulated(Sysno::setuid, users::setuid::<USERS>),
+        emulated(Sysno::setgid, users::setuid::<GROUPS>),
+        emulated(Sysno::setreuid, users::setreuid::<USERS>),
+        emulated(Sysno::setregid, users::setreuid::<GROUPS>),
+        emulated(Sysno::setresuid, users::setresuid::<USERS>),
+        emulated(Sysno::setresgid, users::setresuid::<GROUPS>),
+        emulated(Sysno::setfsuid, users::setfsuid::<USERS>),
+        emulated(Sysno::setfsgid, users::setfsuid::<GROUPS>),
+        emulated(Sysno::getgroups, users::getgroups).shows(1, &[POINTER]),
+        emulated(Sysno::setgroups, users::setgroups).shows(1, &[POINTER]),
         emulated(Sysno::capget, capabilities::capget),
         emulated(Sysno::capset, capabilities::capset),
-        ignored(Sysno::getgroups, "The user has no further groups").shows(0, &[INT, POINTER]),
-        refused(Sysno::setgroups, Errno::EPERM, "The user is not root").shows(0, &[INT, POINTER]),
-        refused(Sysno::sethostname, Errno::EPERM, "The user is not root")
-            .shows(0, &[POINTER, SIZE]),
+        refused(Sysno::sethostname, Errno::EPERM, NOT_PRIVILEGED).shows(0, &[POINTER, SIZE]),
         emulated(Sysno::getrandom, system::getrandom).shows(2, &[RANDOM_FLAGS]),
         emulated(Sysno::sysinfo, system::sysinfo),
         emulated(Sysno::uname, system::uname),

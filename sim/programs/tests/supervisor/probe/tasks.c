@@ -217,6 +217,12 @@ CASE(users_and_sessions) {
     FAILS(setuid(0), EPERM);
     FAILS(setresuid(-1, 0, -1), EPERM);
     FAILS(setresgid(-1, 12345, -1), EPERM);
+    FAILS(syscall(SYS_setgroups, 0, NULL), EPERM);
+    CHECK(getgroups(0, NULL) >= 0);
+
+    // These return the earlier id, and no error.
+    CHECK(syscall(SYS_setfsuid, 0) == geteuid() && syscall(SYS_setfsuid, -1) == geteuid());
+    CHECK(syscall(SYS_setfsgid, 12345) == getegid() && syscall(SYS_setfsgid, -1) == getegid());
     CHECK(syscall(SYS_capget, header, capabilities) == 0 && capabilities[0] == 0);
 
     CHECK(getpgrp() != getpid() && setsid() == getpid() && getsid(0) == getpid() && getpgid(0) == getpid());

@@ -12,7 +12,7 @@ use super::interface::{Context, File};
 use crate::linux::{
     abi::{EpollFlags, InotifyMask, OFlag, SignalSet, allows_writes, errno_of},
     kernel::{
-        fs::{dentries::Dentry, namespace::OwnFile, status::Status},
+        fs::{claims::Claim, dentries::Dentry, location::OwnFile, status::Status},
         readiness::Readiness,
     },
 };
@@ -38,6 +38,7 @@ pub(crate) struct Description {
     offset: Cell<u64>,
     /// The number of writes that have found too little space. The space that follows each is an edge.
     short_writes: Cell<u64>,
+    claims: RefCell<Vec<Claim>>,
 }
 
 impl Description {
@@ -54,6 +55,7 @@ impl Description {
             flags: Cell::new(flags & KEPT_FLAGS),
             offset: Cell::new(0),
             short_writes: Cell::new(0),
+            claims: RefCell::default(),
         });
         description.report(InotifyMask::OPEN);
         description
@@ -80,6 +82,11 @@ impl Description {
 
     pub(crate) fn dentry(&self) -> Option<Rc<Dentry>> {
         self.dentry.clone()
+    }
+
+    /// Holds a claim on its file for as long as it is open.
+    pub(crate) fn keep_claim(&self, claim: Claim) {
+        claim.keep_in(&mut self.claims.borrow_mut());
     }
 
     /// Reports a use of it to the watches on its file, and on the directory of that.

@@ -7,7 +7,7 @@ use crate::linux::{
     abi::SignalSet,
     kernel::{
         fs::{
-            namespace::{Location, OwnFile},
+            location::{Location, OwnFile},
             status::{Entry, Status},
         },
         readiness::Readiness,

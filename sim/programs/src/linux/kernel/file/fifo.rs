@@ -14,7 +14,7 @@ use crate::linux::{
     kernel::{
         channel::{Channel, SharedChannel},
         fs::{
-            namespace::{FileKey, OwnFile},
+            location::{FileKey, OwnFile},
             status::Status,
         },
         readiness::Readiness,

@@ -5,11 +5,11 @@ use std::any::Any;
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, SignalSet},
+    abi::{Id, SignalSet, Ucred},
     kernel::{
         channel::SharedChannel,
         entropy::Entropy,
-        fs::{namespace::OwnFile, status::Status},
+        fs::{location::OwnFile, status::Status},
         memory::page_cache::PageCache,
         net::stack::NetworkStack,
         pending::PendingSignals,
@@ -24,6 +24,7 @@ pub(crate) const MAX_CHUNK_BYTES: usize = 256 << 10;
 /// The parts of the kernel that a file may use, on behalf of the calling thread.
 pub(crate) struct Context<'a> {
     pub(crate) process: Id,
+    pub(crate) sender: Ucred,
     pub(crate) signals: PendingSignals<'a>,
     pub(crate) page_cache: &'a PageCache,
     pub(crate) network: &'a mut NetworkStack,

@@ -8,7 +8,7 @@ use super::interface::{Context, File};
 use crate::linux::{
     abi::{SignalSet, errno_of},
     kernel::{
-        fs::{namespace::OwnFile, status::Status},
+        fs::{location::OwnFile, status::Status},
         readiness::Readiness,
     },
     platform::{HostFiles, HostHandle, MappingSource},

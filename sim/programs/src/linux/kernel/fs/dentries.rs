@@ -18,7 +18,7 @@ use nix::errno::Errno;
 
 use super::{
     event_queue::Event,
-    namespace::{Mount, OwnFile, OwnPath},
+    location::{Mount, OwnFile, OwnPath},
     status::Status,
     watches::Watches,
 };
@@ -131,7 +131,7 @@ impl Dentry {
 
 impl Drop for Dentry {
     fn drop(&mut self) {
-        let OwnFile { inode, key } = &self.file;
+        let OwnFile { inode, key, .. } = &self.file;
         if !self.is_removed.get() {
             self.detach();
         } else if self.watches.is_watched(*key)
@@ -156,7 +156,7 @@ impl Dentries {
 
     /// Returns the dentry of a path that exists.
     pub(crate) fn find(&mut self, path: &OwnPath) -> Result<Rc<Dentry>, Errno> {
-        let mut prefix = OwnPath { path: String::new(), ..path.clone() };
+        let mut prefix = path.with_path(String::new());
         let mut dentry = match self.roots.get(&path.mount) {
             Some(root) => root.clone(),
             None => Dentry::open(&prefix, &self.watches)?,
@@ -169,8 +169,12 @@ impl Dentries {
             }
             prefix.path.push_str(name);
 
+            // Another node may have given the name to another file.
+            let is_current = |child: &Rc<Dentry>| {
+                !path.mount.is_shared() || prefix.open().is_ok_and(|it| it.key == child.file.key)
+            };
             let known = dentry.children.borrow().get(name).and_then(Weak::upgrade);
-            dentry = match known {
+            dentry = match known.filter(is_current) {
                 Some(child) => child,
                 None => {
                     let child = Dentry::open(&prefix, &self.watches)?;

@@ -1,4 +1,4 @@
-//! The tree of paths that a program sees.
+//! The tree of paths that a program sees. A container has [its own](super::mounts), and a program of the host this one:
 //!
 //! | Paths | Contents |
 //! | --- | --- |
@@ -9,25 +9,28 @@
 //! | `/proc`, `/sys`, `/dev`, some files of `/etc` | Made up, and the same on every host |
 //! | All others | The host's, read-only |
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, rc::Rc};
 
-use harness::guest::{Inode, InodeKind, InodeTimes, ROOT, Volume};
+use harness::guest::{Inode, InodeKind, ROOT, Volume};
 use libc::{CLOCK_REALTIME, S_IFDIR, S_IFMT, S_IFREG};
-use nix::errno::Errno;
 
+use super::{
+    location::{FileKey, Location, Mount, OwnPath, within},
+    mounts::Mounts,
+};
 use crate::{
-    linux::{abi::errno_of, kernel::clock::Clock, platform::HostFiles},
-    supervision::{Launch, SDK_DIRECTORY, SDK_FILE, TEMPORARY_DIRECTORIES},
+    image::container::{Container, Storage},
+    linux::{kernel::clock::Clock, platform::HostFiles},
+    supervision::{Launch, SDK_DIRECTORY, SDK_FILE, SYSTEM_DIRECTORIES, TEMPORARY_DIRECTORIES},
 };
 
-/// The native library that Antithesis's SDKs would prefer to their file. No node has it.
+/// The native library that Antithesis's SDKs would prefer to their file. Only a container has it.
 pub(crate) const SDK_LIBRARY: &str = "/usr/lib/libvoidstar.so";
 
 /// The size of the parts in which a file of the host is copied.
 const COPY_BYTES: usize = 256 << 10;
 
-/// The directories and the files that the supervisor makes up.
-const DIRECTORIES: [&str; 3] = ["/proc", "/sys", "/dev"];
+/// The files that the supervisor makes up in place of the host's.
 const SETTINGS: [&str; 12] = [
     "/etc/gai.conf",
     "/etc/group",
@@ -43,100 +46,6 @@ const SETTINGS: [&str; 12] = [
     "/etc/timezone",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mount {
-    Data = 1,
-    Temporary = 2,
-}
-
-/// The identity of a file of the node's own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct FileKey {
-    pub(crate) mount: Mount,
-    pub(crate) number: u64,
-}
-
-/// A file or a directory on one of the node's volumes.
-#[derive(Clone)]
-pub(crate) struct OwnFile {
-    pub(crate) inode: Inode,
-    pub(crate) key: FileKey,
-}
-
-impl OwnFile {
-    /// Returns a path that leads to it, unless it has been removed.
-    pub(crate) fn absolute(&self) -> Result<String, Errno> {
-        let path = self.inode.current_path().map_err(errno_of)?.ok_or(Errno::ENOENT)?;
-        Ok(absolute(self.key.mount, &path))
-    }
-
-    /// Notes a change to its attributes or its names.
-    pub(crate) fn mark_changed(&self) -> Result<(), Errno> {
-        self.inode.update_times(|times, now| times.changed = now).map_err(errno_of)
-    }
-
-    /// Notes a change to its contents or its entries.
-    pub(crate) fn mark_modified(&self) -> Result<(), Errno> {
-        self.inode.update_times(InodeTimes::modify).map_err(errno_of)
-    }
-}
-
-/// A path within one of the node's volumes.
-#[derive(Clone)]
-pub(crate) struct OwnPath {
-    pub(crate) mount: Mount,
-    pub(crate) volume: Volume,
-    pub(crate) path: String,
-}
-
-impl OwnPath {
-    pub(crate) fn parent(&self) -> Self {
-        let path = self.path.rsplit_once('/').map_or("", |(parent, _)| parent).into();
-        Self { mount: self.mount, volume: self.volume.clone(), path }
-    }
-
-    /// Returns its last component.
-    pub(crate) fn name(&self) -> &str {
-        self.path.rsplit_once('/').map_or(&self.path, |(_, name)| name)
-    }
-
-    pub(crate) fn open(&self) -> Result<OwnFile, Errno> {
-        let inode = self.volume.open(&self.path).map_err(errno_of)?;
-        Ok(OwnFile { key: FileKey { mount: self.mount, number: inode.number() }, inode })
-    }
-}
-
-/// A resolved path. It has no `.` or `..`, and passes through no symbolic link.
-#[derive(Clone)]
-pub(crate) enum Location {
-    Own(OwnPath),
-    Host(String),
-    System(String),
-}
-
-impl Location {
-    pub(crate) fn absolute(&self) -> String {
-        match self {
-            Self::Own(own) => absolute(own.mount, &own.path),
-            Self::Host(path) | Self::System(path) => path.clone(),
-        }
-    }
-}
-
-fn absolute(mount: Mount, path: &str) -> String {
-    match mount {
-        Mount::Data if path.is_empty() => ROOT.into(),
-        Mount::Data => format!("{ROOT}/{path}"),
-        Mount::Temporary => format!("/{path}"),
-    }
-}
-
-/// Returns what follows `directory` in `path`, without the slash, if the path is within it.
-pub(crate) fn within<'a>(path: &'a str, directory: &str) -> Option<&'a str> {
-    let rest = path.strip_prefix(directory)?;
-    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
-}
-
 fn is_temporary_path(path: &str) -> bool {
     TEMPORARY_DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
@@ -144,7 +53,7 @@ fn is_temporary_path(path: &str) -> bool {
 fn is_system_path(path: &str) -> bool {
     path == SDK_LIBRARY
         || SETTINGS.contains(&path)
-        || DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
+        || SYSTEM_DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
 }
 
 /// The contents of the temporary directories.
@@ -157,15 +66,30 @@ pub(crate) struct TemporaryFiles {
 
 impl TemporaryFiles {
     pub(crate) fn new(data: &Volume) -> Self {
-        let volume = data.scratch();
+        let files = Self { volume: data.scratch(), copied: BTreeSet::new() };
         for directory in TEMPORARY_DIRECTORIES {
-            let path = &directory[1..];
-            let installed = volume.install(&format!("{path}/"), &[]);
-            installed
-                .and_then(|()| volume.open(path)?.set_mode(0o1777))
-                .expect("a new volume has space");
+            files.install_directory(directory);
         }
-        Self { volume, copied: BTreeSet::new() }
+        files
+    }
+
+    pub(crate) fn of_container(data: &Volume, container: &Container) -> Self {
+        let files = Self { volume: data.scratch(), copied: BTreeSet::new() };
+        let points = container.mounts.iter().filter(|it| matches!(it.storage, Storage::Memory));
+        for path in points.map(|point| point.path.as_str()).chain([SDK_DIRECTORY]) {
+            files.install_directory(path).set_owner((0, 0)).expect("the handle is new");
+        }
+        files
+    }
+
+    /// Creates a directory in which every user may create files.
+    fn install_directory(&self, path: &str) -> Inode {
+        let install = || {
+            self.volume.install(&format!("{}/", &path[1..]), &[])?;
+            let directory = self.volume.open(&path[1..])?;
+            directory.set_mode(0o1777).map(|()| directory)
+        };
+        install().expect("a new volume has space")
     }
 
     /// Creates the directory of the SDKs' file, with a stand-in for that. A listing shows it, and it keeps the directory in place.
@@ -194,12 +118,16 @@ impl TemporaryFiles {
 }
 
 pub(crate) struct Namespace {
-    data: Volume,
     temporary: TemporaryFiles,
     host: HostFiles,
     /// The paths of the host over which the temporary volume lies.
     host_paths: Vec<String>,
     read_only: Vec<String>,
+    /// With these, nothing of the host shows.
+    mounts: Option<Mounts>,
+    /// The roots of the node's two volumes.
+    data_top: OwnPath,
+    temporary_top: OwnPath,
 }
 
 impl Namespace {
@@ -211,8 +139,20 @@ impl Namespace {
             temporary.hide(path);
         }
 
+        let mounts = launch.container.as_ref().map(|container| {
+            Mounts::new(container, &data, &temporary.volume, &launch.shared_volumes)
+        });
+        let top = |mount, volume: &Volume, point| OwnPath {
+            mount,
+            volume: volume.clone(),
+            point: Rc::from(point),
+            path: String::new(),
+        };
+
         Self {
-            data,
+            data_top: top(Mount::Data, &data, if mounts.is_some() { "" } else { ROOT }),
+            temporary_top: top(Mount::Temporary, &temporary.volume, ""),
+            mounts,
             temporary,
             host: HostFiles::default(),
             host_paths: launch.host_paths.clone(),
@@ -222,7 +162,41 @@ impl Namespace {
 
     /// Returns the node's volume.
     pub(crate) fn data(&self) -> &Volume {
-        &self.data
+        &self.data_top.volume
+    }
+
+    /// Returns a path within the node's volume.
+    pub(crate) fn data_path(&self, path: String) -> OwnPath {
+        self.data_top.with_path(path)
+    }
+
+    /// Returns the mounts of a container, unless the node runs programs of the host.
+    pub(crate) fn mounts(&self) -> Option<&Mounts> {
+        self.mounts.as_ref()
+    }
+
+    pub(crate) fn mounts_mut(&mut self) -> Option<&mut Mounts> {
+        self.mounts.as_mut()
+    }
+
+    /// Returns whether a path is in a container's mount that cannot be changed.
+    pub(crate) fn is_read_only(&self, path: &str) -> bool {
+        self.mounts.as_ref().is_some_and(|mounts| mounts.is_read_only(path))
+    }
+
+    pub(crate) fn is_mount_point(&self, path: &OwnPath) -> bool {
+        self.mounts.as_ref().is_some_and(|mounts| {
+            let path = path.absolute();
+            mounts.point_of(&path) == path
+        })
+    }
+
+    /// Returns whether a name can move between two paths.
+    pub(crate) fn is_one_mount(&self, one: &OwnPath, other: &OwnPath) -> bool {
+        match &self.mounts {
+            Some(mounts) => mounts.point_of(&one.absolute()) == mounts.point_of(&other.absolute()),
+            None => one.mount == other.mount,
+        }
     }
 
     pub(crate) fn temporary(&self) -> &TemporaryFiles {
@@ -236,8 +210,10 @@ impl Namespace {
     /// Sets the clock from which files get their times.
     pub(crate) fn set_time(&self, clock: &Clock) {
         let now = clock.read(CLOCK_REALTIME);
-        self.data.set_wall_clock(now);
-        self.temporary.volume.set_wall_clock(now);
+        let shared = self.mounts.iter().flat_map(Mounts::shared_volumes);
+        for volume in [self.data(), &self.temporary.volume].into_iter().chain(shared) {
+            volume.set_wall_clock(now);
+        }
     }
 
     fn is_shown(&self, path: &str) -> bool {
@@ -250,11 +226,7 @@ impl Namespace {
     }
 
     fn temporary_path(&self, path: &str) -> OwnPath {
-        OwnPath {
-            mount: Mount::Temporary,
-            volume: self.temporary.volume.clone(),
-            path: path[1..].into(),
-        }
+        self.temporary_top.with_path(path[1..].into())
     }
 
     /// Returns the file that takes the changes to the attributes of a made-up one, if there is any.
@@ -265,16 +237,14 @@ impl Namespace {
 
     /// Returns the location of an absolute path that is already resolved.
     pub(crate) fn location_of(&self, path: &str) -> Location {
-        if self.is_shown(path) && !self.temporary.has_copy_of(path) {
+        if let Some(mounts) = &self.mounts {
+            mounts.location_of(path)
+        } else if self.is_shown(path) && !self.temporary.has_copy_of(path) {
             Location::Host(path.into())
         } else if self.is_shown(path) {
             Location::Own(self.temporary_path(path))
         } else if let Some(rest) = within(path, ROOT) {
-            Location::Own(OwnPath {
-                mount: Mount::Data,
-                volume: self.data.clone(),
-                path: rest.into(),
-            })
+            Location::Own(self.data_path(rest.into()))
         } else if is_temporary_path(path)
             || within(path, SDK_DIRECTORY).is_some() && path != SDK_FILE
         {

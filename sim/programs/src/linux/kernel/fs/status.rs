@@ -1,22 +1,31 @@
 //! The status of a file, and the entries of a directory.
 
-use harness::guest::{InodeKind, InodeStatus, InodeTimes, Volume};
-use libc::{S_IFDIR, S_IFIFO, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK, mode_t};
+use harness::guest::{InodeKind, InodeStatus, InodeTimes, Owner, Volume};
+use libc::{
+    S_IFDIR, S_IFIFO, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK, S_IXGRP, S_IXOTH, S_IXUSR, mode_t,
+};
 use nix::errno::Errno;
 use xxhash_rust::xxh3::xxh3_64;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::namespace::{Mount, OwnFile, OwnPath};
+use super::location::{Mount, OwnFile, OwnPath};
 use crate::linux::{
     abi::{AccessFlags, DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of, path_bytes},
+    kernel::credentials::{Capability, Credentials},
     platform::HostStatus,
 };
 
 pub(crate) const BLOCK_BYTES: u64 = 4_096;
 const SECTOR_BYTES: u64 = 512;
-/// The devices of the host's files, and of all that is not a file. The node's volumes have the numbers of their mounts.
+/// The devices of the node's volumes, of the host's files, of all that is not a file, and of the first shared volume.
+const DATA_DEVICE: u64 = 1;
+const TEMPORARY_DEVICE: u64 = 2;
 const HOST_DEVICE: u64 = 3;
 const VIRTUAL_DEVICE: u64 = 4;
+const SHARED_DEVICE: u64 = 5;
+
+/// The owner of the files of a program of the host.
+const USER: Owner = (USER_ID, USER_ID);
 
 /// The identity of any file, including those of the host.
 #[derive(Clone, Copy, PartialEq)]
@@ -31,7 +40,7 @@ pub(crate) struct Status {
     number: u64,
     links: u64,
     mode: mode_t,
-    owner: u32,
+    owner: Owner,
     length: u64,
     times: InodeTimes,
 }
@@ -51,12 +60,16 @@ impl Status {
             InodeKind::Socket => S_IFSOCK,
         };
         Self {
-            device: mount as u64,
+            device: match mount {
+                Mount::Data => DATA_DEVICE,
+                Mount::Temporary => TEMPORARY_DEVICE,
+                Mount::Shared(number) => SHARED_DEVICE + u64::from(number),
+            },
             // Zero marks an entry that is not in use.
             number: status.number + 1,
             links: status.links,
             mode: kind | status.mode,
-            owner: USER_ID,
+            owner: volume.owner(status).unwrap_or(USER),
             length: match &status.kind {
                 InodeKind::Directory => BLOCK_BYTES,
                 InodeKind::Symlink(target) => path_bytes(target).len() as u64,
@@ -86,14 +99,19 @@ impl Status {
             number: inode_number_of(path),
             links: 1,
             mode: status.mode,
-            owner: 0,
+            owner: (0, 0),
             length: if is_directory { BLOCK_BYTES } else { status.length },
             times,
         }
     }
 
     pub(crate) fn owned_by_user(self) -> Self {
-        Self { owner: USER_ID, ..self }
+        Self { owner: USER, ..self }
+    }
+
+    /// Gives a file that is made up an owner.
+    pub(crate) fn or_owned_by(self, owner: Owner) -> Self {
+        if self.device == VIRTUAL_DEVICE { Self { owner, ..self } } else { self }
     }
 
     pub(crate) fn made_up(number: u64, mode: mode_t, length: usize) -> Self {
@@ -102,7 +120,7 @@ impl Status {
             number,
             links: 1,
             mode,
-            owner: USER_ID,
+            owner: USER,
             length: length as u64,
             times: InodeTimes::default(),
         }
@@ -125,19 +143,42 @@ impl Status {
         self.length
     }
 
-    /// Checks the permissions of the owner, as whom a program counts for every file.
-    pub(crate) fn check_access(self, wanted: AccessFlags) -> Result<(), Errno> {
-        let allowed = AccessFlags::from_bits_truncate((self.mode >> 6).cast_signed());
-        if allowed.contains(wanted) { Ok(()) } else { Err(Errno::EACCES) }
+    pub(crate) fn owner(self) -> Owner {
+        self.owner
     }
 
-    /// Requires a directory in which names may be looked up.
-    pub(crate) fn check_searchable(self) -> Result<(), Errno> {
-        if self.kind() == S_IFDIR {
-            self.check_access(AccessFlags::X_OK)
+    /// Returns whether its mode has all of some bits.
+    pub(crate) fn has_bits(self, bits: mode_t) -> bool {
+        self.mode & bits == bits
+    }
+
+    /// Returns whether a thread counts as its owner. Every thread does for a file of the host, and for one that is made up.
+    pub(crate) fn is_owned_by(self, credentials: &Credentials) -> bool {
+        self.owner.0 == credentials.user.file_system
+            || [HOST_DEVICE, VIRTUAL_DEVICE].contains(&self.device)
+    }
+
+    pub(crate) fn check_access(
+        self,
+        wanted: AccessFlags,
+        credentials: &Credentials,
+    ) -> Result<(), Errno> {
+        let bits = if self.is_owned_by(credentials) {
+            self.mode >> 6
+        } else if credentials.is_in_group(self.owner.1) {
+            self.mode >> 3
         } else {
-            Err(Errno::ENOTDIR)
+            self.mode
+        };
+        let mut allowed = AccessFlags::from_bits_truncate(bits.cast_signed());
+
+        // Even root executes only a file that someone may.
+        if credentials.has(Capability::DacOverride) {
+            let is_executable = self.mode & (S_IXUSR | S_IXGRP | S_IXOTH) != 0;
+            allowed = AccessFlags::all();
+            allowed.set(AccessFlags::X_OK, is_executable || self.kind() == S_IFDIR);
         }
+        if allowed.contains(wanted) { Ok(()) } else { Err(Errno::EACCES) }
     }
 
     pub(crate) fn to_stat(self) -> Stat {
@@ -146,8 +187,8 @@ impl Status {
             inode: self.number,
             links: self.links,
             mode: self.mode,
-            user: self.owner,
-            group: self.owner,
+            user: self.owner.0,
+            group: self.owner.1,
             length: self.length,
             block_bytes: BLOCK_BYTES,
             sectors: self.length.div_ceil(SECTOR_BYTES),

@@ -14,7 +14,7 @@ use nix::errno::Errno;
 
 use super::{
     event_queue::{Event, EventQueue},
-    namespace::FileKey,
+    location::FileKey,
 };
 use crate::linux::abi::{InotifyMask, MAX_INOTIFY_INSTANCES, MAX_INOTIFY_WATCHES};
 

@@ -9,7 +9,7 @@ use crate::linux::{
     abi::PAGE_BYTES,
     kernel::{
         clock::{Clock, Reading},
-        fs::namespace::FileKey,
+        fs::location::FileKey,
     },
     platform::{LoadedProgram, MappingSource, Tracee, trap_write_access},
 };

@@ -14,7 +14,7 @@ use crate::{
         abi::{PAGE_BYTES, SECOND_NS},
         kernel::{
             clock::Clock,
-            fs::namespace::{FileKey, Mount, OwnFile},
+            fs::location::{FileKey, Mount, OwnFile},
             recorder::Recorder,
         },
         platform::{FileMemory, Session},
@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The real memory behind the mappings of a file. It holds the file's present contents.
 struct MappedFile {
     memory: FileMemory,
-    inode: Inode,
+    file: OwnFile,
     /// Whether a mapping may have changed the memory, so that the inode lags behind it.
     is_writable: bool,
 }
@@ -57,7 +57,8 @@ fn read_chunk(inode: &Inode, chunk: &Range<u64>) -> io::Result<Vec<u8>> {
 }
 
 impl MappedFile {
-    fn new(inode: &Inode, session: &Session) -> io::Result<Self> {
+    fn new(file: &OwnFile, session: &Session) -> io::Result<Self> {
+        let inode = &file.inode;
         let memory = FileMemory::new(session, inode.length()?)?;
 
         // Chunks of zeros stay holes, which take no real memory.
@@ -68,11 +69,11 @@ impl MappedFile {
                 memory.write(chunk.start, &bytes)?;
             }
         }
-        Ok(Self { memory, inode: inode.clone(), is_writable: false })
+        Ok(Self { memory, file: file.clone(), is_writable: false })
     }
 
     fn allow_writes(&mut self) {
-        self.inode.volume().expect_mapped_writes();
+        self.file.inode.volume().expect_mapped_writes();
         self.is_writable = true;
     }
 
@@ -83,8 +84,10 @@ impl MappedFile {
             return Ok(());
         }
 
-        for chunk in chunks([self.memory.touched_ranges()?, self.inode.stored_ranges()?].concat()) {
-            let stored = read_chunk(&self.inode, &chunk)?;
+        for chunk in
+            chunks([self.memory.touched_ranges()?, self.file.inode.stored_ranges()?].concat())
+        {
+            let stored = read_chunk(&self.file.inode, &chunk)?;
             let mut present = vec![0; stored.len()];
             self.memory.read(chunk.start, &mut present)?;
 
@@ -92,7 +95,7 @@ impl MappedFile {
             let pages = present.chunks(page).zip(stored.chunks(page));
             for (at, (new, old)) in (chunk.start..).step_by(page).zip(pages) {
                 if new != old {
-                    self.inode.write_mapped(at, new)?;
+                    self.file.inode.write_mapped(at, new)?;
                 }
             }
         }
@@ -100,7 +103,7 @@ impl MappedFile {
     }
 
     fn has_name(&self) -> bool {
-        self.inode.status().is_ok_and(|status| status.links > 0)
+        self.file.inode.status().is_ok_and(|status| status.links > 0)
     }
 }
 
@@ -189,7 +192,7 @@ impl PageCache {
     /// Returns a copy of a file in real memory.
     pub(crate) fn copy(&self, file: &OwnFile) -> io::Result<FileMemory> {
         self.flush(file.key);
-        Ok(MappedFile::new(&file.inode, &self.session)?.memory)
+        Ok(MappedFile::new(file, &self.session)?.memory)
     }
 
     /// Passes the pages that the program has changed in a file to the disk model. A full disk loses them.
@@ -209,7 +212,7 @@ impl PageCache {
     }
 
     pub(crate) fn mapped_file(&self, key: FileKey) -> Option<OwnFile> {
-        self.mapped.get(&key).map(|mapped| OwnFile { inode: mapped.inode.clone(), key })
+        self.mapped.get(&key).map(|mapped| mapped.file.clone())
     }
 
     /// Returns the memory that holds a file.
@@ -226,7 +229,7 @@ impl PageCache {
             }
 
             // Only the host can make this fail, and its errors must not reach the program.
-            let mapped = MappedFile::new(&file.inode, &self.session).or_else(|error| {
+            let mapped = MappedFile::new(file, &self.session).or_else(|error| {
                 let what = format!("cannot map {}, because of the host: {error}", path());
                 recorder.exceed(format!(
                     "{what}. Each mapped file needs one of the descriptors that `ulimit -n` allows"

@@ -13,7 +13,7 @@ use harness::{
 };
 
 use super::{
-    hosts::implied_header,
+    hosts::{Hosts, implied_header},
     ports::{Binding, Reservation, spread},
 };
 
@@ -128,14 +128,14 @@ impl UdpPort {
     }
 
     /// Delivers the datagrams that have arrived from other nodes.
-    pub(super) fn distribute(&self, own: NodeId, seed: u64) {
+    pub(super) fn distribute(&self, hosts: &Hosts, seed: u64) {
         loop {
             let header = self.socket.next_header();
             let Some(arrived) = self.socket.receive(false) else { return };
 
             let bound = self.receivers().into_iter().map(|receiver| receiver.binding());
             if let Some(header) =
-                header.or_else(|| implied_header(bound, own, arrived.from, arrived.port))
+                header.or_else(|| implied_header(bound, hosts, arrived.from, arrived.port))
             {
                 self.deliver(Datagram { header, bytes: arrived.bytes }, seed);
             }

@@ -1,8 +1,10 @@
-//! The names and the addresses of hosts. Node n has the addresses 10.0.0.n and fd00::n.
+//! The names and the addresses of hosts. Node n has the addresses 10.0.0.n and fd00::n, unless the test has fixed its first.
 
 use std::{
+    collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     ops::Range,
+    sync::Arc,
 };
 
 use harness::{NodeId, guest::IpHeader};
@@ -11,7 +13,7 @@ use nix::errno::Errno;
 use super::ports::Binding;
 use crate::{
     linux::kernel::recorder::Recorder,
-    supervision::{Launch, address_of, ipv6_of},
+    supervision::{Launch, ipv6_of, names::NameTable},
 };
 
 /// The hosts of the cluster.
@@ -19,19 +21,46 @@ pub(crate) struct Hosts {
     own: NodeId,
     names: Vec<String>,
     roles: Vec<(String, Range<NodeId>)>,
+    /// The IPv4 address of each node.
+    addresses: Vec<Ipv4Addr>,
+    chosen: Arc<NameTable>,
 }
 
 impl Hosts {
     pub(crate) fn new(launch: &Launch) -> Self {
-        Self { own: launch.node, names: launch.hosts.clone(), roles: launch.roles.clone() }
+        let nodes = 1..=launch.hosts.len() as NodeId;
+        Self {
+            own: launch.node,
+            names: launch.hosts.clone(),
+            roles: launch.roles.clone(),
+            addresses: nodes.map(|node| launch.names.address(node, &launch.hosts)).collect(),
+            chosen: launch.names.clone(),
+        }
     }
 
     pub(crate) fn own(&self) -> NodeId {
         self.own
     }
 
+    pub(crate) fn name_of(&self, node: NodeId) -> &str {
+        &self.names[node as usize - 1]
+    }
+
+    /// Returns the name that the node calls itself.
     pub(crate) fn own_name(&self) -> &str {
-        &self.names[self.own as usize - 1]
+        self.chosen.hostname(self.name_of(self.own))
+    }
+
+    pub(crate) fn address_of(&self, node: NodeId) -> Ipv4Addr {
+        self.addresses[node as usize - 1]
+    }
+
+    /// Returns the address of a node, or that of the loopback interface, in the same family as `like`.
+    pub(crate) fn address_like(&self, like: IpAddr, node: Option<NodeId>) -> IpAddr {
+        match like {
+            IpAddr::V4(_) => node.map_or(Ipv4Addr::LOCALHOST, |node| self.address_of(node)).into(),
+            IpAddr::V6(_) => node.map_or(Ipv6Addr::LOCALHOST, ipv6_of).into(),
+        }
     }
 
     pub(crate) fn is_own(&self, ip: IpAddr) -> bool {
@@ -45,7 +74,7 @@ impl Hosts {
             return Some(self.own);
         }
         (1..=self.names.len() as NodeId)
-            .find(|node| ip == address_of(*node) || ip == ipv6_of(*node))
+            .find(|node| ip == self.address_of(*node) || ip == ipv6_of(*node))
     }
 
     /// Returns the node that has an address, and reports one outside the cluster.
@@ -70,11 +99,21 @@ impl Hosts {
             (Ipv6Addr::LOCALHOST.into(), "ip6-localhost"),
         ];
         for (node, name) in (1..).zip(&self.names) {
-            entries.push((address_of(node).into(), name));
+            entries.push((self.address_of(node).into(), name));
+        }
+        for (node, name) in (1..).zip(&self.names) {
+            let address = self.address_of(node).into();
+            entries.extend(self.chosen.aliases(name).map(|alias| (address, alias.as_str())));
         }
         for (role, nodes) in self.roles.iter().filter(|(_, nodes)| nodes.len() > 1) {
-            entries.extend(nodes.clone().map(|node| (address_of(node).into(), role.as_str())));
+            entries.extend(nodes.clone().map(|node| (self.address_of(node).into(), role.as_str())));
         }
+        if let Some(own) = self.chosen.0.get(self.name_of(self.own)) {
+            entries.extend(own.extra_hosts.iter().map(|(address, name)| (*address, name.as_str())));
+        }
+
+        let mut seen = BTreeSet::new();
+        entries.retain(|entry| seen.insert(*entry));
         entries
     }
 
@@ -88,23 +127,15 @@ impl Hosts {
     }
 }
 
-/// Returns the address of a node, or that of the loopback interface, in the same family as `like`.
-pub(crate) fn address_like(like: IpAddr, node: Option<NodeId>) -> IpAddr {
-    let v4 = node.map_or(Ipv4Addr::LOCALHOST, address_of);
-    match like {
-        IpAddr::V4(_) => v4.into(),
-        IpAddr::V6(_) => node.map_or(Ipv6Addr::LOCALHOST, ipv6_of).into(),
-    }
-}
-
 /// Returns the addresses of a packet from a service or from the harness's driver, which name only a node and a port. It goes
 /// to the first of the port's sockets that its sender can reach, and to one of IPv4 before others.
 pub(super) fn implied_header(
     bindings: impl Iterator<Item = Binding>,
-    own: NodeId,
+    hosts: &Hosts,
     peer: NodeId,
     peer_port: u16,
 ) -> Option<IpHeader> {
+    let own = hosts.own;
     let mut target = bindings
         .flat_map(|binding| {
             binding.addresses().map(move |ip| SocketAddr::new(ip, binding.address.port()))
@@ -112,9 +143,9 @@ pub(super) fn implied_header(
         .filter(|address| peer == own || !address.ip().is_loopback())
         .min_by_key(SocketAddr::is_ipv6)?;
     if target.ip().is_unspecified() {
-        target.set_ip(address_like(target.ip(), (peer != own).then_some(own)));
+        target.set_ip(hosts.address_like(target.ip(), (peer != own).then_some(own)));
     }
 
-    let source = address_like(target.ip(), (!target.ip().is_loopback()).then_some(peer));
+    let source = hosts.address_like(target.ip(), (!target.ip().is_loopback()).then_some(peer));
     Some(IpHeader::new(SocketAddr::new(source, peer_port), target))
 }

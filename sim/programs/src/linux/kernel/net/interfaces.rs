@@ -5,7 +5,6 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use harness::NodeId;
 use libc::{
     AF_INET, AF_INET6, ARPHRD_ETHER, ARPHRD_LOOPBACK, IFA_ADDRESS, IFA_LABEL, IFA_LOCAL,
     IFF_LOOPBACK, IFF_RUNNING, IFF_UP, IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, NLM_F_MULTI,
@@ -16,12 +15,13 @@ use libc::{
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
+use super::hosts::Hosts;
 use crate::{
     linux::abi::{
         Address, AddressHeader, AttributeHeader, Id, InterfaceQuery, InterfaceValue, LinkHeader,
         NetlinkHeader, c_string, padded, split_structure,
     },
-    supervision::{address_of, ipv6_of},
+    supervision::ipv6_of,
 };
 
 const MTU: u32 = 1_500;
@@ -58,7 +58,8 @@ fn socket_address(ip: Ipv4Addr) -> Vec<u8> {
 }
 
 impl Interface {
-    pub(crate) fn all_of(node: NodeId) -> [Self; 2] {
+    pub(crate) fn all_of(hosts: &Hosts) -> [Self; 2] {
+        let node = hosts.own();
         let up = IFF_UP | IFF_RUNNING;
         [
             Self {
@@ -75,7 +76,7 @@ impl Interface {
             Self {
                 index: ETHERNET_INDEX,
                 name: "eth0",
-                ipv4: address_of(node),
+                ipv4: hosts.address_of(node),
                 ipv4_prefix_bits: 24,
                 ipv6: ipv6_of(node),
                 ipv6_prefix_bits: 64,
@@ -143,7 +144,7 @@ impl Interface {
 
 /// Answers a process's request for a table. All but those of links and addresses are empty.
 pub(crate) fn answer_netlink(
-    node: NodeId,
+    hosts: &Hosts,
     process: Id,
     request: &[u8],
 ) -> Result<VecDeque<Vec<u8>>, Errno> {
@@ -160,7 +161,7 @@ pub(crate) fn answer_netlink(
         [header.as_bytes(), body].concat()
     };
 
-    let interfaces = Interface::all_of(node);
+    let interfaces = Interface::all_of(hosts);
     let mut messages = VecDeque::new();
     if request.kind == RTM_GETLINK {
         messages.extend(interfaces.iter().map(|it| message(RTM_NEWLINK, &it.link_message())));

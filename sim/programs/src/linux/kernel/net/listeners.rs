@@ -7,13 +7,10 @@ use std::{
     rc::{Rc, Weak},
 };
 
-use harness::{
-    NodeId,
-    guest::{IpHeader, Listener, Stream, StreamOptions},
-};
+use harness::guest::{IpHeader, Listener, Stream, StreamOptions};
 
 use super::{
-    hosts::implied_header,
+    hosts::{Hosts, implied_header},
     ports::{Binding, spread},
 };
 use crate::linux::{abi::EpollFlags, kernel::readiness::Readiness};
@@ -64,7 +61,7 @@ impl TcpPort {
     }
 
     /// Moves the streams that have arrived to their queues.
-    pub(super) fn distribute(&self, own: NodeId, seed: u64) {
+    pub(super) fn distribute(&self, hosts: &Hosts, seed: u64) {
         while let Some(stream) = self.listener.accept() {
             // A stream that is never accepted is reset.
             let mut options = StreamOptions::default();
@@ -75,7 +72,7 @@ impl TcpPort {
             let (_, peer_port) = stream.ports();
             let bound = queues.iter().map(|queue| queue.binding);
             let header =
-                stream.header().or_else(|| implied_header(bound, own, stream.peer(), peer_port));
+                stream.header().or_else(|| implied_header(bound, hosts, stream.peer(), peer_port));
             let Some(header) = header else { continue };
 
             queues.retain(|queue| queue.binding.covers(header.target.ip()));

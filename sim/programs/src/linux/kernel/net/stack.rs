@@ -73,10 +73,10 @@ impl NetworkStack {
     pub(crate) fn distribute(&mut self, recorder: &mut Recorder) {
         self.name_server.serve_streams(&self.hosts, recorder);
         for port in self.tcp.values().filter_map(Weak::upgrade) {
-            port.distribute(self.hosts.own(), self.seed);
+            port.distribute(&self.hosts, self.seed);
         }
         for port in self.udp.values().filter_map(Weak::upgrade) {
-            port.distribute(self.hosts.own(), self.seed);
+            port.distribute(&self.hosts, self.seed);
         }
     }
 

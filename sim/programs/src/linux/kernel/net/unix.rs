@@ -11,8 +11,8 @@ use libc::{SOCK_DGRAM, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, Shutdown},
-    kernel::fs::namespace::FileKey,
+    abi::{Shutdown, Ucred},
+    kernel::fs::location::FileKey,
 };
 
 /// The space that a packet takes beyond its bytes. As on Linux, the default buffer holds about 278 small ones.
@@ -65,7 +65,7 @@ impl UnixTable {
 /// The bytes of one write. They count against the buffer of their sender until all have been read.
 pub(crate) struct Packet {
     pub(crate) sender: Rc<Endpoint>,
-    pub(crate) process: Id,
+    pub(crate) process: Ucred,
     pub(crate) passed: Option<Passed>,
     /// The number of its bytes that have been read.
     pub(crate) taken: usize,
@@ -75,7 +75,7 @@ pub(crate) struct Packet {
 impl Packet {
     pub(crate) fn new(
         sender: Rc<Endpoint>,
-        process: Id,
+        process: Ucred,
         bytes: Vec<u8>,
         passed: Option<Passed>,
     ) -> Self {
@@ -106,7 +106,7 @@ pub(crate) struct Endpoint {
     /// Its peer, which stays after that has been closed.
     pub(crate) peer: RefCell<Option<Rc<Self>>>,
     /// The process that has connected the peer. A listener has its own.
-    pub(crate) peer_process: Cell<Option<Id>>,
+    pub(crate) peer_process: Cell<Option<Ucred>>,
     pub(crate) packets: RefCell<VecDeque<Packet>>,
 
     /// The number of connections that may wait, if it listens, and their ends.
@@ -135,7 +135,7 @@ impl Endpoint {
         self.peer().filter(|_| self.kind != SOCK_DGRAM)
     }
 
-    pub(crate) fn attach(&self, peer: &Rc<Self>, process: Option<Id>) {
+    pub(crate) fn attach(&self, peer: &Rc<Self>, process: Option<Ucred>) {
         self.peer.replace(Some(peer.clone()));
         self.peer_process.set(process);
     }

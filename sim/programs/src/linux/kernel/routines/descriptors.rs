@@ -9,7 +9,7 @@ use crate::linux::{
     kernel::{
         descriptors::Descriptor,
         file::{description::Description, interface::File},
-        fs::dentries::Dentry,
+        fs::{claims::Usage, dentries::Dentry},
         state::Kernel,
     },
 };
@@ -36,6 +36,9 @@ impl Kernel {
         flags: OFlag,
     ) -> Result<Fd, Errno> {
         let description = Description::new(self.next_number(), Box::new(file), dentry, flags);
+        if let Some(file) = description.own_file() {
+            self.claim_while_open(&description, &file, Usage::Open)?;
+        }
         self.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))
     }
 

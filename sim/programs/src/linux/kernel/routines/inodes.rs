@@ -3,31 +3,27 @@
 use std::rc::Rc;
 
 use harness::guest::{InodeKind, ROOT};
-use libc::mode_t;
+use libc::{S_ISGID, mode_t};
 use nix::errno::Errno;
 
 use super::system_files::without_numbers;
 use crate::linux::{
-    abi::{AccessFlags, errno_of},
+    abi::errno_of,
     kernel::{
         fs::{
             dentries::Dentry,
-            namespace::{Location, OwnFile, OwnPath},
+            location::{Location, OwnFile, OwnPath},
             status::Status,
         },
         state::Kernel,
     },
 };
 
-/// Requires that names may be added to the directory of a path, and removed from it.
-pub(crate) fn check_parent(path: &OwnPath) -> Result<(), Errno> {
-    Status::at(&path.parent())?.check_access(AccessFlags::W_OK)
-}
-
 impl Kernel {
     /// Requires a location that the program may change, and reports any other.
     pub(crate) fn require_own(&mut self, location: Location) -> Result<OwnPath, Errno> {
         match location {
+            Location::Own(own) if self.namespace.is_read_only(&own.absolute()) => Err(Errno::EROFS),
             Location::Own(own) => Ok(own),
             Location::Host(path) if self.namespace.is_overlaid(&path) => {
                 let copy = self.recorder.check_change(self.namespace.copy_up(&path));
@@ -48,6 +44,9 @@ impl Kernel {
             );
         }
 
+        if self.namespace.mounts().is_some() {
+            return self.recorder.refuse(format_args!("a change to {path}"), Errno::EROFS);
+        }
         self.recorder
             .refuse(format_args!("a change to {path}, which is outside {ROOT}"), Errno::EROFS)
     }
@@ -61,7 +60,7 @@ impl Kernel {
         }
 
         let own = self.require_own(location)?;
-        check_parent(&own)?;
+        self.check_parent(&own)?;
         Ok(own)
     }
 
@@ -96,9 +95,17 @@ impl Kernel {
     ) -> Result<OwnFile, Errno> {
         let umask =
             if matches!(kind, InodeKind::Symlink(_)) { 0 } else { self.threads.process().umask };
+        let mut mode = mode & 0o7777 & !umask;
+
+        // A setgid directory passes its group on, and to a directory also that bit.
+        let (user, mut group) = self.credentials_mut().owner();
+        if let Some(parent) = Status::at(&own.parent()).ok().filter(|it| it.has_bits(S_ISGID)) {
+            group = parent.owner().1;
+            mode |= if kind == InodeKind::Directory { S_ISGID } else { 0 };
+        }
 
         let inode = self.recorder.check_change(own.volume.create(&own.path, kind))?;
-        inode.set_mode(mode & 0o7777 & !umask).map_err(errno_of)?;
+        inode.set_mode(mode).and_then(|()| inode.set_owner((user, group))).map_err(errno_of)?;
         own.parent().open()?.mark_modified()?;
         own.open()
     }

@@ -3,28 +3,40 @@
 use libc::{SI_KERNEL, SIGKILL, SIGSEGV, c_int};
 use nix::errno::Errno;
 
+use super::loading::set_ids;
 use crate::linux::{
     abi::{Id, PathPtr, SignalInfo, UserPtr},
-    kernel::{state::Kernel, threads::process::Process},
-    platform::{Cause, Delivery, FatalSignal},
+    kernel::{fs::status::Status, state::Kernel, threads::process::Process},
+    platform::{Cause, Delivery, FatalSignal, StartIds},
 };
 
 impl Kernel {
-    /// Executes a file of the host in the current process, which must have one thread.
+    /// Executes a file of the host in the current process, which must have one thread. `own_file` describes the node's file that it
+    /// stands for, if any.
     pub(crate) fn execute(
         &mut self,
         path: &str,
         arguments: UserPtr<PathPtr>,
         environment: UserPtr<PathPtr>,
+        own_file: Option<Status>,
     ) -> Result<(), Errno> {
         let (thread, process) = self.threads.thread_and_process();
-        let program = thread.tracee.execute(path, arguments, environment)?;
+        let (user, group) = own_file.map(set_ids).unwrap_or_default();
+        let credentials = thread.attributes.credentials.after_execution(user, group);
+        let ids = StartIds {
+            user: credentials.user.real,
+            effective_user: credentials.user.effective,
+            group: credentials.group.real,
+            effective_group: credentials.group.effective,
+        };
+
+        let program = thread.tracee.execute(path, arguments, environment, ids)?;
         thread.leave_call();
         thread.position.enter_program();
         thread.exit_futex = UserPtr::NULL;
         thread.robust_list = UserPtr::NULL;
         thread.attributes.name_after(path);
-        thread.attributes.keeps_capabilities = false;
+        thread.attributes.credentials = credentials;
 
         thread.tracee.write(program.random_bytes.address(), &self.entropy.bytes(16))?;
         if !program.traps_cpuid {
@@ -63,8 +75,9 @@ impl Kernel {
             return self.recorder.record_command_exit(id, status);
         }
 
-        // A server that detaches from its launcher outlives the first process.
-        let is_detached = status == 0 && !self.recorder.is_command();
+        // A server that detaches from its launcher outlives the first process. A container ends with that.
+        let is_detached =
+            status == 0 && !self.recorder.is_command() && self.namespace.mounts().is_none();
         if self.threads.processes_of(None).is_empty()
             || id == self.threads.first_id() && !is_detached
         {

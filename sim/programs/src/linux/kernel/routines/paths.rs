@@ -1,6 +1,6 @@
 //! The resolution of the paths that a program names, and the files at them.
 
-use harness::guest::InodeKind;
+use harness::guest::{InodeKind, Owner};
 use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 
@@ -8,9 +8,9 @@ use super::system_files::SystemFile;
 use crate::linux::{
     abi::{AtFlags, Fd, PathPtr, errno_of, is_utf8_path},
     kernel::{
-        file::directory::Directory,
+        file::{description::Description, directory::Directory},
         fs::{
-            namespace::Location,
+            location::{Location, within},
             status::{Entry, Status, inode_number_of},
         },
         state::Kernel,
@@ -112,7 +112,8 @@ impl Kernel {
         while let Some(name) = remaining.pop() {
             // The host checks its own directories when the entire path is used.
             if matches!(location, Location::Own(_)) || name == "." || name == ".." {
-                self.status_at(&location)?.check_searchable()?;
+                let status = self.status_at(&location)?;
+                self.check_searchable(status)?;
             }
 
             let parent = resolved.len();
@@ -186,15 +187,29 @@ impl Kernel {
         };
 
         let made_up = |mode, length| Ok(Status::made_up(inode_number_of(path), mode, length));
-        match self.system_file(path).ok_or(Errno::ENOENT)? {
+        let status = match self.system_file(path).ok_or(Errno::ENOENT)? {
             SystemFile::Text(text) => made_up(S_IFREG | 0o444, text.len()),
             SystemFile::ThreadName(_, text) => made_up(S_IFREG | 0o644, text.len()),
             SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
             SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
             SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
             SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
-            SystemFile::Descriptor(fd) => self.description(fd)?.status(),
-        }
+            SystemFile::Descriptor(description) => return self.status_of(&description),
+        }?;
+        Ok(self.owner_in_container(path).map_or(status, |owner| status.or_owned_by(owner)))
+    }
+
+    /// Returns the owner of a container's made-up file: the user of its process, or else root.
+    fn owner_in_container(&self, path: &str) -> Option<Owner> {
+        self.namespace.mounts()?;
+        let id = within(path, "/proc").and_then(|rest| rest.split('/').next()?.parse().ok());
+        let thread = id.and_then(|id| self.threads.find_thread(id));
+        Some(thread.map_or((0, 0), |thread| thread.attributes.credentials.owner()))
+    }
+
+    /// Describes an open file. A stream belongs to whoever asks.
+    pub(crate) fn status_of(&mut self, description: &Description) -> Result<Status, Errno> {
+        Ok(description.status()?.or_owned_by(self.credentials_mut().owner()))
     }
 
     /// Lists a directory. The order of the host's is by name, and that of the node's own is the seed's choice.

@@ -5,11 +5,9 @@ use libc::{RLIMIT_NOFILE, RLIMIT_STACK, SIG_IGN};
 
 use super::system_files::{SystemFile, directory};
 use crate::linux::{
-    abi::{
-        ALL_CAPABILITIES, CLOCK_TICK_NS, Fd, Id, OFlag, PAGE_BYTES, Rlimit, SignalAction,
-        SignalSet, USER_ID,
-    },
+    abi::{CLOCK_TICK_NS, Fd, Id, OFlag, PAGE_BYTES, Rlimit, SignalAction, SignalSet},
     kernel::{
+        credentials::Ids,
         descriptors::Descriptor,
         file::pidfd::PidFd,
         state::Kernel,
@@ -75,7 +73,11 @@ impl ThreadEntry<'_> {
 
     fn status(&self) -> String {
         let Self { id, thread, process, siblings } = self;
-        let users = format!("{USER_ID}\t{USER_ID}\t{USER_ID}\t{USER_ID}");
+        let credentials = &thread.attributes.credentials;
+        let sets = credentials.capabilities;
+        let ids = |Ids { real, effective, saved, file_system }| {
+            format!("{real}\t{effective}\t{saved}\t{file_system}")
+        };
         let memory = format!("{} kB", RESIDENT_PAGES * PAGE_BYTES / 1_024);
         let signals = |set: SignalSet| format!("{:016x}", set.0);
         let capabilities = |set: u64| format!("{set:016x}");
@@ -88,8 +90,9 @@ impl ThreadEntry<'_> {
             ("Pid", id.to_string()),
             ("PPid", process.parent().to_string()),
             ("TracerPid", "0".into()),
-            ("Uid", users.clone()),
-            ("Gid", users),
+            ("Uid", ids(credentials.user)),
+            ("Gid", ids(credentials.group)),
+            ("Groups", credentials.groups.iter().map(|id| format!("{id} ")).collect()),
             ("VmSize", memory.clone()),
             ("VmHWM", memory.clone()),
             ("VmRSS", memory),
@@ -97,16 +100,17 @@ impl ThreadEntry<'_> {
             ("SigBlk", signals(thread.attributes.blocked)),
             ("SigIgn", signals(process.signals_where(|action| action.handler == SIG_IGN))),
             ("SigCgt", signals(process.signals_where(SignalAction::has_handler))),
-            ("CapInh", capabilities(0)),
-            ("CapPrm", capabilities(0)),
-            ("CapEff", capabilities(0)),
-            ("CapBnd", capabilities(ALL_CAPABILITIES)),
-            ("CapAmb", capabilities(0)),
-            ("NoNewPrivs", u8::from(thread.attributes.has_no_new_privileges).to_string()),
+            ("CapInh", capabilities(sets.inheritable)),
+            ("CapPrm", capabilities(sets.permitted)),
+            ("CapEff", capabilities(sets.effective)),
+            ("CapBnd", capabilities(sets.bounding)),
+            ("CapAmb", capabilities(sets.ambient)),
+            ("NoNewPrivs", u8::from(credentials.has_no_new_privileges).to_string()),
             ("voluntary_ctxt_switches", "0".into()),
             ("nonvoluntary_ctxt_switches", "0".into()),
         ];
-        fields.map(|(name, text)| format!("{name}:\t{text}\n")).concat()
+        let shown = fields.into_iter().filter(|(name, text)| *name != "Groups" || !text.is_empty());
+        shown.map(|(name, text)| format!("{name}:\t{text}\n")).collect()
     }
 
     fn limits(&self) -> Option<String> {
@@ -176,13 +180,11 @@ impl Kernel {
 
         // A descriptor with a path is a link to that, so opening it opens the file again.
         if let Some(fd) = name.strip_prefix("fd/") {
-            let fd = Fd(fd.parse().ok()?);
-            return match process.descriptors.get(fd).ok()?.description.path() {
-                Ok(Some(path)) => Some(SystemFile::Link(path)),
-                _ => {
-                    (process_id == self.threads.process_id()).then_some(SystemFile::Descriptor(fd))
-                }
-            };
+            let description = &process.descriptors.get(Fd(fd.parse().ok()?)).ok()?.description;
+            return Some(match description.path() {
+                Ok(Some(path)) => SystemFile::Link(path),
+                _ => SystemFile::Descriptor(description.clone()),
+            });
         }
 
         if let Some(fd) = name.strip_prefix("fdinfo/") {
@@ -190,8 +192,18 @@ impl Kernel {
             return Some(SystemFile::Text(self.describe_descriptor(descriptor)));
         }
 
+        match (name, self.namespace.mounts()) {
+            ("maps", Some(mounts)) => {
+                let maps = mounts.translate_mappings(&thread.tracee.mappings()?);
+                return Some(SystemFile::Text(maps));
+            }
+            ("mountinfo", Some(mounts)) => return Some(SystemFile::Text(mounts.details())),
+            _ => {}
+        }
+
         Some(match name {
             "" => directory(NAMES),
+            "root" => SystemFile::Link("/".into()),
             "fd" | "fdinfo" => directory(process.descriptors.iter().map(|(fd, _)| fd.0)),
             "task" => directory(entry.siblings),
             "exe" => SystemFile::Link(process.memory.program().executable.clone()),

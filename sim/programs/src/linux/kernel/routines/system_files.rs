@@ -1,5 +1,7 @@
 //! The files of `/proc`, `/sys`, `/dev` and `/etc` that would reveal the host.
 
+use std::rc::Rc;
+
 use harness::guest::ROOT;
 use libc::{CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_REALTIME};
 use zerocopy::IntoBytes as _;
@@ -7,12 +9,12 @@ use zerocopy::IntoBytes as _;
 use crate::{
     linux::{
         abi::{
-            Fd, Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES,
-            MAX_INOTIFY_WATCHES, SECOND_NS, USER_ID,
+            Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES, MAX_INOTIFY_WATCHES,
+            SECOND_NS, USER_ID,
         },
         kernel::{
-            file::device::Device,
-            fs::namespace::{SDK_LIBRARY, within},
+            file::{description::Description, device::Device},
+            fs::{location::within, namespace::SDK_LIBRARY},
             state::Kernel,
         },
     },
@@ -46,8 +48,8 @@ pub(crate) enum SystemFile {
     SdkOutput,
     /// The `comm` of a thread, with its present contents.
     ThreadName(Id, String),
-    /// A descriptor of the process that has no path.
-    Descriptor(Fd),
+    /// An open file of a process that has no path.
+    Descriptor(Rc<Description>),
 }
 
 pub(super) fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
@@ -139,6 +141,13 @@ impl Kernel {
     /// Returns the made-up file at a resolved path, if there is one.
     pub(crate) fn system_file(&mut self, path: &str) -> Option<SystemFile> {
         let text = |text| Some(SystemFile::Text(text));
+        match (path, self.namespace.mounts()) {
+            ("/proc/mounts", Some(mounts)) => return text(mounts.table()),
+            (SDK_FILE, Some(_)) if !self.recorder.accepts_assertions => self.check_sdk_start(),
+            (_, Some(_)) if within(path, USER_PROGRAMS).is_some() => return None,
+            _ => {}
+        }
+
         match path {
             SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
             SDK_LIBRARY => {

@@ -15,7 +15,6 @@ use crate::linux::{
     kernel::{
         file::interface::Context,
         net::{
-            hosts::address_like,
             ports::{Binding, Protocol, Reservation},
             stack::NetworkStack,
         },
@@ -167,7 +166,8 @@ impl LocalAddress {
         // The source is the loopback address if the target is, and otherwise the node's own. A wildcard names the source.
         if source.ip().is_unspecified() {
             let is_loopback = target.ip().is_loopback() || target.ip().is_unspecified();
-            source.set_ip(address_like(target.ip(), (!is_loopback).then_some(own)));
+            let node = (!is_loopback).then_some(own);
+            source.set_ip(context.network.hosts().address_like(target.ip(), node));
         }
         if target.ip().is_unspecified() {
             target.set_ip(source.ip());

@@ -73,7 +73,7 @@ impl Transport for Netlink {
             return Err(Errno::ENOBUFS);
         }
 
-        self.answers.extend(answer_netlink(context.network.hosts().own(), self.port, &bytes)?);
+        self.answers.extend(answer_netlink(context.network.hosts(), self.port, &bytes)?);
         self.requests += 1;
         context.wakes_waiters = true;
         Ok(bytes.len())

@@ -20,7 +20,7 @@ use super::{
     unix::Unix,
 };
 use crate::linux::{
-    abi::{Address, Credentials, EpollFlags, Id, SignalSet, TcpInfo, Timeval},
+    abi::{Address, EpollFlags, Id, SignalSet, TcpInfo, Timeval, Ucred},
     kernel::{
         file::{
             description::Description,
@@ -59,7 +59,7 @@ impl Socket {
     }
 
     /// Returns two Unix sockets that are connected to each other.
-    pub(crate) fn pair(kind: c_int, process: Id) -> [Self; 2] {
+    pub(crate) fn pair(kind: c_int, process: Ucred) -> [Self; 2] {
         Unix::pair(kind, process).map(|end| Self::with_transport(AF_UNIX, kind, Box::new(end)))
     }
 
@@ -166,7 +166,7 @@ impl Socket {
                 number(self.transport.take_error().map_or(0, |error| error as c_int))
             }
             (SOL_SOCKET, SO_PEERCRED) => {
-                let peer = self.transport.peer_process().map_or(Credentials::NONE, Credentials::of);
+                let peer = self.transport.peer_process().unwrap_or(Ucred::NONE);
                 Ok(peer.as_bytes().to_vec())
             }
             (IPPROTO_TCP, TCP_INFO) => {

@@ -6,10 +6,10 @@ use nix::errno::Errno;
 
 use super::options::Options;
 use crate::linux::{
-    abi::{Address, ControlMessage, EpollFlags, Id, Shutdown},
+    abi::{Address, ControlMessage, EpollFlags, Shutdown, Ucred},
     kernel::{
         file::{description::Description, interface::Context},
-        fs::namespace::FileKey,
+        fs::location::FileKey,
         readiness::Readiness,
     },
 };
@@ -49,7 +49,7 @@ pub(crate) trait Transport {
 
     fn peer_address(&self) -> Option<Address>;
 
-    fn peer_process(&self) -> Option<Id> {
+    fn peer_process(&self) -> Option<Ucred> {
         None
     }
 

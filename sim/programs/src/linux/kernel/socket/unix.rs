@@ -13,7 +13,7 @@ use super::{
     transport::{Envelope, Message, Name, Transport, readiness_after},
 };
 use crate::linux::{
-    abi::{Address, ControlMessage, Credentials, EpollFlags, Id, Shutdown},
+    abi::{Address, ControlMessage, EpollFlags, Shutdown, Ucred},
     kernel::{
         file::interface::{Context, MAX_CHUNK_BYTES},
         net::unix::{Endpoint, Packet, Passed, UnixKey},
@@ -40,7 +40,7 @@ impl Unix {
         Self { own: Endpoint::new(kind), receives_credentials: false }
     }
 
-    pub(super) fn pair(kind: c_int, process: Id) -> [Self; 2] {
+    pub(super) fn pair(kind: c_int, process: Ucred) -> [Self; 2] {
         let one = Self::new(kind);
         let other = Self::new(kind);
         one.own.attach(&other.own, Some(process));
@@ -84,7 +84,7 @@ impl Unix {
         Ok(())
     }
 
-    fn connect_to_listener(&self, listener: &Endpoint, process: Id) -> Result<(), Errno> {
+    fn connect_to_listener(&self, listener: &Endpoint, process: Ucred) -> Result<(), Errno> {
         let is_open = !listener.shutdown.get().contains(Shutdown::READ);
         let capacity = listener.max_waiting.get().filter(|_| is_open).ok_or(Errno::ECONNREFUSED)?;
         if listener.waiting.borrow().len() >= capacity {
@@ -154,7 +154,7 @@ impl Unix {
     fn write_packets(
         &self,
         target: &Endpoint,
-        process: Id,
+        process: Ucred,
         bytes: &[u8],
         mut passed: Option<Passed>,
     ) -> usize {
@@ -183,7 +183,7 @@ impl Unix {
             message.sender = Some(address_of(&packet.sender));
         }
         if self.receives_credentials {
-            let data = Credentials::of(packet.process).as_bytes().to_vec();
+            let data = packet.process.as_bytes().to_vec();
             message.control.push(ControlMessage { level: SOL_SOCKET, kind: SCM_CREDENTIALS, data });
         }
         message
@@ -241,7 +241,7 @@ impl Transport for Unix {
         self.own.peer().as_deref().map(address_of)
     }
 
-    fn peer_process(&self) -> Option<Id> {
+    fn peer_process(&self) -> Option<Ucred> {
         self.own.peer_process.get()
     }
 
@@ -270,7 +270,7 @@ impl Transport for Unix {
 
         if self.own.kind != SOCK_DGRAM {
             let listener = self.find(context, name)?;
-            self.connect_to_listener(&listener, context.process)?;
+            self.connect_to_listener(&listener, context.sender)?;
         } else if name.address == Address::Unspecified {
             self.own.replace_peer(None);
         } else {
@@ -291,7 +291,7 @@ impl Transport for Unix {
         }
 
         self.own.max_waiting.set(Some(capacity));
-        self.own.peer_process.set(Some(context.process));
+        self.own.peer_process.set(Some(context.sender));
         context.wakes_waiters = true;
         Ok(())
     }
@@ -360,7 +360,7 @@ impl Transport for Unix {
         }
 
         context.wakes_waiters = true;
-        Ok(self.write_packets(&target, context.process, &bytes, passed))
+        Ok(self.write_packets(&target, context.sender, &bytes, passed))
     }
 
     fn receive(

@@ -4,7 +4,7 @@ use libc::{SI_USER, SIGCHLD, c_int};
 use nix::errno::Errno;
 
 use super::{
-    process::Process,
+    process::{INIT_ID, Process},
     table::Threads,
     thread::{State, Thread, ThreadAttributes, Wait},
 };
@@ -15,6 +15,9 @@ use crate::linux::{
 
 /// The number of calls as which a new process counts towards the limit on a program that never waits.
 const CALLS_PER_PROCESS: u64 = 500;
+
+/// The number of zombies of process 1 that do not count as processes.
+const MAX_ENDED_ORPHANS: usize = 4_096;
 
 /// A zombie, as a wait describes it.
 pub(crate) struct EndedChild {
@@ -30,10 +33,14 @@ impl Threads {
         let thread = Thread::new(
             tracee,
             id,
-            ThreadAttributes::new(self.all_cores()),
+            ThreadAttributes::new(self.all_cores(), self.credentials.clone()),
             self.choices.of_thread(0),
         );
-        self.processes.insert(id, Process::first(id - 1));
+
+        // Any but process 1 leads no group, as one that a script has started.
+        let process =
+            if id == INIT_ID { Process::first(id, 0) } else { Process::first(id - 1, INIT_ID) };
+        self.processes.insert(id, process);
         self.threads.insert(id, thread);
     }
 
@@ -43,10 +50,10 @@ impl Threads {
         let id = self.last_id;
         let choices = self.choices.of_thread(id - self.first_id);
 
-        let mut process = Process::first(id - 1);
+        let mut process = Process::first(id - 1, self.launcher);
         process.command = Some(id);
         self.processes.insert(id, process);
-        let attributes = ThreadAttributes::new(self.all_cores());
+        let attributes = ThreadAttributes::new(self.all_cores(), self.credentials.clone());
         self.threads.insert(id, Thread::new(tracee, id, attributes, choices));
         self.current = id;
         id
@@ -59,8 +66,12 @@ impl Threads {
     }
 
     pub(crate) fn has_capacity(&self, flags: CloneFlags) -> bool {
+        // A container's process 1 need not wait for the orphans that it adopts.
+        let is_orphan = |it: &&Process| it.parent == INIT_ID && !it.is_running();
+        let orphans = self.processes().filter(is_orphan).count().min(MAX_ENDED_ORPHANS);
         self.threads.len() < MAX_THREADS
-            && (flags.contains(CloneFlags::THREAD) || self.processes.len() < MAX_PROCESSES)
+            && (flags.contains(CloneFlags::THREAD)
+                || self.processes.len() - orphans < MAX_PROCESSES)
     }
 
     /// Adds a thread or a child to the current process.
@@ -121,7 +132,7 @@ impl Threads {
         {
             ancestor = process.parent;
         }
-        ancestor
+        ancestor.max(INIT_ID)
     }
 
     /// If a process has ended, returns the signal for its parent. It stays as a zombie until that waits for it, unless

@@ -20,7 +20,7 @@ use crate::linux::{
     platform::LoadedProgram,
 };
 
-/// The parent of the first process, and of orphans that no subreaper adopts.
+/// The parent of orphans that no subreaper adopts. Only in a container is it a process of the program.
 pub(crate) const INIT_ID: Id = 1;
 const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
 
@@ -59,8 +59,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Returns a process that leads no group, as one that a script has started.
-    pub(super) fn first(group: Id) -> Self {
+    /// Returns a process that no other of the node has started.
+    pub(super) fn first(group: Id, parent: Id) -> Self {
         Self {
             descriptors: Descriptors::default(),
             memory: AddressSpace::default(),
@@ -76,7 +76,7 @@ impl Process {
             exit_signal: Some(SIGCHLD),
             is_subreaper: false,
             command: None,
-            parent: INIT_ID,
+            parent,
             status: None,
             has_ended: Rc::default(),
             cpu_time: 0,

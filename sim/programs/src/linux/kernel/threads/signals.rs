@@ -10,7 +10,7 @@
 use libc::{SI_KERNEL, SIG_DFL, SIGALRM, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, c_int};
 use zerocopy::IntoBytes as _;
 
-use super::table::Threads;
+use super::{process::INIT_ID, table::Threads};
 use crate::linux::{
     abi::{Id, MAX_SIGNAL, SaFlags, SignalAction, SignalInfo, SignalSet},
     kernel::{clock::Clock, pending::PendingSignals, recorder::Recorder},
@@ -126,12 +126,14 @@ impl Threads {
         loop {
             let (thread, process) = self.thread_and_process();
             let info = thread.pending.take(unblocked).or_else(|| process.pending.take(shared))?;
-            let is_ignored = process.ignores(info.number);
+            // Process 1 gets only the signals for which it has a handler.
+            let is_ignored = process.ignores(info.number)
+                || thread.process == INIT_ID && !process.action(info.number).has_handler();
             let stops =
                 STOPS.contains(&info.number) && process.action(info.number).handler == SIG_DFL;
 
             recorder.hash([self.current.into(), info.number as u64].as_bytes());
-            if stops {
+            if stops && !is_ignored {
                 recorder.report("a signal that stops a process was ignored");
             } else if !is_ignored {
                 recorder.trace_signal(self.current, info.number);

@@ -6,15 +6,15 @@ use nix::errno::Errno;
 
 use super::{
     choices::Choices,
-    process::Process,
+    process::{INIT_ID, Process},
     stalls::{odds::Odds, source::Stalls},
     thread::Thread,
     wait_loops::KnownLoops,
 };
 use crate::{
     linux::{
-        abi::{Id, Selection},
-        kernel::{fs::namespace::FileKey, memory::address_space::Backing},
+        abi::{Id, Selection, Ucred},
+        kernel::{credentials::Credentials, fs::location::FileKey, memory::address_space::Backing},
         platform::Tracee,
     },
     supervision::Launch,
@@ -42,6 +42,10 @@ pub(crate) struct Threads {
     pub(crate) known_loops: KnownLoops,
     /// The number of cores that the program sees.
     cores: u64,
+    /// The credentials of each first process.
+    pub(super) credentials: Credentials,
+    /// The parent of each first process. In a container it is outside, and has no id.
+    pub(super) launcher: Id,
 }
 
 impl Threads {
@@ -49,6 +53,7 @@ impl Threads {
     pub(crate) fn new(launch: &Launch, first_id: Id) -> Self {
         let mut choices = Choices::new(launch.scheduler_seed);
         let calls_per_priority = draw_calls_per_priority(&mut choices);
+        let container = launch.container.as_ref();
 
         Self {
             threads: BTreeMap::new(),
@@ -64,6 +69,9 @@ impl Threads {
             stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),
             known_loops: KnownLoops::default(),
             cores: launch.cores,
+            credentials: container
+                .map_or_else(Credentials::of_host, |it| Credentials::of_container(&it.user)),
+            launcher: if container.is_some() { 0 } else { INIT_ID },
         }
     }
 
@@ -101,6 +109,13 @@ impl Threads {
 
     pub(crate) fn process_id(&self) -> Id {
         self.threads[&self.current].process
+    }
+
+    /// Returns the current process as the peer of a socket sees it.
+    pub(crate) fn sender(&self) -> Ucred {
+        let thread = &self.threads[&self.current];
+        let Credentials { user, group, .. } = &thread.attributes.credentials;
+        Ucred { process: thread.process, user: user.effective, group: group.effective }
     }
 
     /// Returns the current thread.

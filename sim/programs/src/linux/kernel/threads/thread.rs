@@ -8,7 +8,7 @@ use super::{choices::Choices, pace::Pace, stalls::passes::Position, wait_loops::
 use crate::linux::{
     abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
-        file::description::Description, fs::locks::AwaitedRange,
+        credentials::Credentials, file::description::Description, fs::locks::AwaitedRange,
         memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
@@ -89,8 +89,7 @@ impl Progress {
 /// The attributes that a new thread inherits. Those of scheduling only read back, because the seed decides the order.
 #[derive(Clone)]
 pub(crate) struct ThreadAttributes {
-    pub(crate) has_no_new_privileges: bool,
-    pub(crate) keeps_capabilities: bool,
+    pub(crate) credentials: Credentials,
     pub(crate) name: String,
     /// Whether the program has set the name.
     is_name_chosen: bool,
@@ -102,10 +101,9 @@ pub(crate) struct ThreadAttributes {
 
 impl ThreadAttributes {
     /// Returns those of a first thread, which may run on the cores of this mask.
-    pub(super) fn new(cores: u64) -> Self {
+    pub(super) fn new(cores: u64, credentials: Credentials) -> Self {
         Self {
-            has_no_new_privileges: false,
-            keeps_capabilities: false,
+            credentials,
             name: String::new(),
             is_name_chosen: false,
             blocked: SignalSet::default(),

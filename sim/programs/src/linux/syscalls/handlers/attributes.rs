@@ -2,20 +2,29 @@
 
 use std::rc::Rc;
 
-use harness::guest::InodeTimes;
-use libc::{S_IFDIR, S_IFIFO, S_IFREG, UTIME_NOW, UTIME_OMIT, mode_t};
+use harness::guest::{InodeTimes, Owner};
+use libc::{S_IFDIR, S_IFIFO, S_IFREG, S_ISGID, UTIME_NOW, UTIME_OMIT, mode_t};
 use nix::errno::Errno;
 
-use super::identity::{UNCHANGED, setreuid};
+use super::users::changed;
 use crate::linux::{
     abi::{
         AccessFlags, AtFlags, DISK_BYTES, FallocateFlags, Fd, InotifyMask, PathPtr, Time, Timespec,
         Timeval, UserPtr, errno_of,
     },
     kernel::{
+        credentials::Capability,
         file::{description::check_offset, sdk_output::SdkOutput},
-        fs::{dentries::Dentry, namespace::OwnFile, status::Status},
-        routines::call::{OK, Outcome},
+        fs::{
+            dentries::Dentry,
+            location::{Location, OwnFile},
+            status::Status,
+        },
+        routines::{
+            call::{OK, Outcome},
+            permissions::clear_set_ids,
+            system_files::SystemFile,
+        },
         state::Kernel,
     },
 };
@@ -56,6 +65,9 @@ fn target(
 
     let description = kernel.description(directory)?;
     if let Some(file) = description.own_file() {
+        if file.absolute().is_ok_and(|path| kernel.namespace.is_read_only(&path)) {
+            return Err(Errno::EROFS);
+        }
         return Ok(Target { file, dentry: description.dentry() });
     }
     match description.path()? {
@@ -69,6 +81,17 @@ fn is_stream(kernel: &mut Kernel, fd: Fd) -> Result<bool, Errno> {
     Ok(kernel.description(fd)?.path() == Ok(None))
 }
 
+/// Returns whether a container names such a descriptor by a path, as an entrypoint does to hand `/dev/stdout` to a user.
+fn names_stream(kernel: &mut Kernel, directory: Fd, path: PathPtr, flags: AtFlags) -> bool {
+    if kernel.namespace.mounts().is_none() || path.is_null() {
+        return false;
+    }
+    let Ok(Location::System(path)) = kernel.locate(directory, path, flags.into()) else {
+        return false;
+    };
+    matches!(kernel.system_file(&path), Some(SystemFile::Descriptor(_)))
+}
+
 pub(crate) fn chmod(kernel: &mut Kernel, path: PathPtr, mode: mode_t) -> Outcome {
     fchmodat(kernel, Fd::WORKING_DIRECTORY, path, mode)
 }
@@ -78,8 +101,18 @@ pub(crate) fn fchmod(kernel: &mut Kernel, fd: Fd, mode: mode_t) -> Outcome {
 }
 
 pub(crate) fn fchmodat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: mode_t) -> Outcome {
+    if names_stream(kernel, directory, path, AtFlags::empty()) {
+        return OK;
+    }
     let target = target(kernel, directory, path, AtFlags::empty())?;
-    target.file.inode.set_mode(mode & 0o7777).map_err(errno_of)?;
+    let status = Status::of(&target.file)?;
+    kernel.check_owner(status)?;
+
+    let credentials = kernel.credentials();
+    let may_set_group =
+        credentials.is_in_group(status.owner().1) || credentials.has(Capability::Fsetid);
+    let mask = if may_set_group { 0o7777 } else { 0o7777 & !S_ISGID };
+    target.file.inode.set_mode(mode & mask).map_err(errno_of)?;
     target.file.mark_changed()?;
     target.report(InotifyMask::ATTRIB)
 }
@@ -94,13 +127,27 @@ pub(crate) fn lchown(kernel: &mut Kernel, path: PathPtr, user: u32, group: u32) 
 
 pub(crate) fn fchown(kernel: &mut Kernel, fd: Fd, user: u32, group: u32) -> Outcome {
     if is_stream(kernel, fd)? {
-        setreuid(kernel, user, group)
+        let owner = kernel.credentials().owner();
+        check_new_owner(kernel, owner, changed(user), changed(group)).and(OK)
     } else {
         fchownat(kernel, fd, UserPtr::NULL, user, group, AtFlags::empty())
     }
 }
 
-/// The user can give a file only to the ids that it could take itself.
+/// Requires that the thread may change an owner. Without the capability, it can only give its own file to one of its groups.
+fn check_new_owner(
+    kernel: &mut Kernel,
+    (old_user, old_group): Owner,
+    user: Option<u32>,
+    group: Option<u32>,
+) -> Result<(), Errno> {
+    let credentials = kernel.credentials();
+    let is_own = credentials.user.file_system == old_user;
+    let is_allowed = user.is_none_or(|id| is_own && id == old_user)
+        && group.is_none_or(|id| is_own && (id == old_group || credentials.is_in_group(id)));
+    if is_allowed { Ok(()) } else { credentials.require(Capability::Chown) }
+}
+
 pub(crate) fn fchownat(
     kernel: &mut Kernel,
     directory: Fd,
@@ -109,21 +156,32 @@ pub(crate) fn fchownat(
     group: u32,
     flags: AtFlags,
 ) -> Outcome {
+    if names_stream(kernel, directory, path, flags) {
+        return OK;
+    }
     let target = target(kernel, directory, path, flags)?;
-    setreuid(kernel, user, group)?;
+    let old = Status::of(&target.file)?.owner();
+    let [user, group] = [user, group].map(changed);
+    check_new_owner(kernel, old, user, group)?;
+
+    let new = (user.unwrap_or(old.0), group.unwrap_or(old.1));
+    target.file.inode.set_owner(new).map_err(errno_of)?;
+    clear_set_ids(&target.file)?;
     target.file.mark_changed()?;
-    if user == UNCHANGED && group == UNCHANGED { OK } else { target.report(InotifyMask::ATTRIB) }
+    if user.or(group).is_none() { OK } else { target.report(InotifyMask::ATTRIB) }
 }
 
 pub(crate) fn utime(kernel: &mut Kernel, path: PathPtr, times: UserPtr<[i64; 2]>) -> Outcome {
     let times =
         kernel.load_optional(times)?.map(|it| it.map(|seconds| Timespec { seconds, fraction: 0 }));
-    set_times(&target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?, times)
+    let target = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
+    set_times(kernel, &target, times)
 }
 
 pub(crate) fn utimes(kernel: &mut Kernel, path: PathPtr, times: UserPtr<[Timeval; 2]>) -> Outcome {
     let times = kernel.load_optional(times)?;
-    set_times(&target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?, times)
+    let target = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
+    set_times(kernel, &target, times)
 }
 
 pub(crate) fn utimensat(
@@ -134,17 +192,32 @@ pub(crate) fn utimensat(
     flags: AtFlags,
 ) -> Outcome {
     let times = kernel.load_optional(times)?;
-    set_times(&target(kernel, directory, path, flags)?, times)
+    let target = target(kernel, directory, path, flags)?;
+    set_times(kernel, &target, times)
 }
 
 /// Sets the times of the last read and of the last modification. Without any, both are the present.
-fn set_times<const UNIT_NS: u64>(target: &Target, new: Option<[Time<UNIT_NS>; 2]>) -> Outcome {
+fn set_times<const UNIT_NS: u64>(
+    kernel: &mut Kernel,
+    target: &Target,
+    new: Option<[Time<UNIT_NS>; 2]>,
+) -> Outcome {
     let new = new.unwrap_or([Time { seconds: 0, fraction: UTIME_NOW }; 2]);
     if new
         .iter()
         .any(|time| !time.is_normalized() && !matches!({ time.fraction }, UTIME_NOW | UTIME_OMIT))
     {
         return Err(Errno::EINVAL);
+    }
+
+    // Whoever may write a file may set both to the present.
+    let status = Status::of(&target.file)?;
+    match new.map(|time| time.fraction) {
+        [UTIME_OMIT, UTIME_OMIT] => {}
+        [UTIME_NOW, UTIME_NOW] => kernel
+            .check_owner(status)
+            .or_else(|_| kernel.check_access(status, AccessFlags::W_OK))?,
+        _ => kernel.check_owner(status)?,
     }
 
     let update = |times: &mut InodeTimes, now| {
@@ -173,7 +246,7 @@ pub(crate) fn truncate(kernel: &mut Kernel, path: PathPtr, length: u64) -> Outco
     let target = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
     let status = Status::of(&target.file)?;
     match status.kind() {
-        S_IFREG => status.check_access(AccessFlags::W_OK)?,
+        S_IFREG => kernel.check_access(status, AccessFlags::W_OK)?,
         S_IFDIR => return Err(Errno::EISDIR),
         _ => return Err(Errno::EINVAL),
     }
@@ -230,5 +303,6 @@ pub(crate) fn fallocate(
 fn set_length(kernel: &mut Kernel, file: &OwnFile, length: u64) -> Outcome {
     let resized = kernel.page_cache.set_length(file, length);
     kernel.recorder.check_change(resized)?;
+    kernel.clear_set_ids_on_write(file)?;
     file.mark_modified().and(OK)
 }

@@ -1,4 +1,4 @@
-//! The calls on capabilities. The user has none, and cannot gain any. The bounding set is full.
+//! The calls on the capabilities of a thread.
 
 use std::mem::offset_of;
 
@@ -7,11 +7,11 @@ use libc::{
     c_int,
 };
 use nix::errno::Errno;
-use zerocopy::FromZeros as _;
 
 use crate::linux::{
     abi::{ALL_CAPABILITIES, Capabilities, CapabilityHeader, Id, UserPtr},
     kernel::{
+        credentials::{Capability, CapabilitySets},
         routines::call::{OK, Outcome, value},
         state::Kernel,
         threads::process::INIT_ID,
@@ -50,10 +50,20 @@ pub(crate) fn capget(
     };
 
     let id = Id::try_from(kernel.load(header)?.thread).map_err(|_| Errno::EINVAL)?;
-    if id != INIT_ID && kernel.threads.find_process(id).is_none() {
-        kernel.threads.named_thread(id)?;
-    }
-    kernel.store_array(result, &vec![Capabilities::new_zeroed(); count])
+    let is_process = id == INIT_ID || kernel.threads.find_process(id).is_some();
+    let sets = match kernel.threads.named_thread(id) {
+        Ok(thread) => thread.attributes.credentials.capabilities,
+        Err(_) if is_process => CapabilitySets::default(),
+        Err(error) => return Err(error),
+    };
+
+    let part = |index: usize| {
+        let [effective, permitted, inheritable] =
+            [sets.effective, sets.permitted, sets.inheritable]
+                .map(|set| (set >> (32 * index)) as u32);
+        Capabilities { effective, permitted, inheritable }
+    };
+    kernel.store_array(result, &(0..count).map(part).collect::<Vec<_>>())
 }
 
 pub(crate) fn capset(
@@ -68,32 +78,68 @@ pub(crate) fn capset(
     }
 
     // Linux ignores the bits of capabilities that it does not know.
-    let mut wanted = 0;
-    for (index, sets) in kernel.load_array(new, count)?.into_iter().enumerate() {
-        wanted |= u64::from(sets.effective | sets.permitted | sets.inheritable) << (32 * index);
+    let parts = kernel.load_array(new, count)?;
+    let join = |set: fn(&Capabilities) -> u32| {
+        let shifted = (0..).zip(&parts).map(|(index, part)| u64::from(set(part)) << (32 * index));
+        shifted.sum::<u64>() & ALL_CAPABILITIES
+    };
+    let effective = join(|part| part.effective);
+    let permitted = join(|part| part.permitted);
+    let inheritable = join(|part| part.inheritable);
+
+    let credentials = kernel.credentials_mut();
+    let old = credentials.capabilities;
+    let passable = if credentials.has(Capability::Setpcap) { u64::MAX } else { old.permitted };
+    let gained = permitted & !old.permitted
+        | effective & !permitted
+        | inheritable & !(old.inheritable | passable & old.bounding);
+    if gained != 0 {
+        return Err(Errno::EPERM);
     }
-    if wanted & ALL_CAPABILITIES == 0 { OK } else { Err(Errno::EPERM) }
+
+    let ambient = old.ambient & permitted & inheritable;
+    credentials.capabilities =
+        CapabilitySets { effective, permitted, inheritable, bounding: old.bounding, ambient };
+    OK
 }
 
-/// Fails for a number beyond the last capability. Programs count the capabilities by that.
-fn check_capability(number: u64) -> Result<(), Errno> {
-    if number < ALL_CAPABILITIES.count_ones().into() { Ok(()) } else { Err(Errno::EINVAL) }
+/// Returns the bit of a capability. It fails for a number beyond the last, by which programs count them.
+fn bit_of(number: u64) -> Result<u64, Errno> {
+    if number < ALL_CAPABILITIES.count_ones().into() { Ok(1 << number) } else { Err(Errno::EINVAL) }
 }
 
 /// Handles `PR_CAPBSET_READ`.
-pub(super) fn read_bounding_set(capability: u64) -> Outcome {
-    check_capability(capability).and(value(1))
+pub(super) fn read_bounding_set(kernel: &mut Kernel, capability: u64) -> Outcome {
+    value(kernel.credentials().capabilities.bounding & bit_of(capability)? != 0)
+}
+
+/// Handles `PR_CAPBSET_DROP`.
+pub(super) fn drop_from_bounding_set(kernel: &mut Kernel, capability: u64) -> Outcome {
+    let credentials = kernel.credentials_mut();
+    credentials.require(Capability::Setpcap)?;
+    credentials.capabilities.bounding &= !bit_of(capability)?;
+    OK
 }
 
 /// Handles `PR_CAP_AMBIENT`.
-pub(super) fn use_ambient_set(operation: c_int, capability: u64, unused: [u64; 2]) -> Outcome {
-    check_capability(capability)?;
+pub(super) fn use_ambient_set(
+    kernel: &mut Kernel,
+    operation: c_int,
+    capability: u64,
+    unused: [u64; 2],
+) -> Outcome {
+    let bit = bit_of(capability)?;
+    let sets = &mut kernel.credentials_mut().capabilities;
     match operation {
-        _ if unused != [0; 2] => Err(Errno::EINVAL),
-        PR_CAP_AMBIENT_IS_SET => value(0),
-        PR_CAP_AMBIENT_RAISE => Err(Errno::EPERM),
-        PR_CAP_AMBIENT_LOWER => OK,
-        PR_CAP_AMBIENT_CLEAR_ALL if capability == 0 => OK,
-        _ => Err(Errno::EINVAL),
+        _ if unused != [0; 2] => return Err(Errno::EINVAL),
+        PR_CAP_AMBIENT_IS_SET => return value(sets.ambient & bit != 0),
+        PR_CAP_AMBIENT_RAISE if sets.permitted & sets.inheritable & bit == 0 => {
+            return Err(Errno::EPERM);
+        }
+        PR_CAP_AMBIENT_RAISE => sets.ambient |= bit,
+        PR_CAP_AMBIENT_LOWER => sets.ambient &= !bit,
+        PR_CAP_AMBIENT_CLEAR_ALL if capability == 0 => sets.ambient = 0,
+        _ => return Err(Errno::EINVAL),
     }
+    OK
 }

@@ -5,7 +5,7 @@ use libc::{
     F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW, F_SETOWN,
     F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD,
     PIDFD_GET_INFO, SIOCGIFCONF, SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGPGRP, TIOCGWINSZ,
-    TIOCOUTQ, c_int, c_ulong,
+    TIOCOUTQ, TIOCSPGRP, c_int, c_ulong,
 };
 use nix::errno::Errno;
 
@@ -164,7 +164,7 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         TCGETS if is_terminal => kernel.store(argument.get(), &[0_u8; 36]),
         TCGETS2 if is_terminal => kernel.store(argument.get(), &[0_u8; 44]),
         TIOCGWINSZ if is_terminal => kernel.store(argument.get(), &[0_u8; 8]),
-        TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP => Err(Errno::ENOTTY),
+        TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP | TIOCSPGRP => Err(Errno::ENOTTY),
         SIOCGIFCONF => list_interfaces(kernel, argument.get()),
         SIOCGIFNAME..=SIOCGIFINDEX => describe_interface(kernel, request, argument.get()),
         _ => kernel.recorder.refuse(format_args!("the ioctl request {request:#x}"), Errno::ENOTTY),

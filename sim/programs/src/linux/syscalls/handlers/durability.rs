@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::Fd,
     kernel::{
-        fs::namespace::{Mount, OwnFile, OwnPath},
+        fs::location::{Mount, OwnFile},
         routines::call::{OK, Outcome, value},
         state::Kernel,
         threads::thread::Wait,
@@ -31,12 +31,21 @@ pub(crate) fn sync(kernel: &mut Kernel) -> Outcome {
     wait_for_disk(kernel, 0, |kernel| {
         let volume = kernel.namespace.data().clone();
         let mut paths = vec![String::new()];
+
+        // A walk through a container would take in all of its image.
+        let is_walked = kernel.namespace.mounts().is_none();
+        if !is_walked {
+            kernel.page_cache.flush_all();
+            paths = volume.unsynced_paths();
+        }
+
         while let Some(path) = paths.pop() {
             let prefix = if path.is_empty() { "" } else { "/" };
-            let entries = volume.list(&path).unwrap_or_default();
+            let entries =
+                if is_walked { volume.list(&path).unwrap_or_default() } else { Vec::new() };
             paths.extend(entries.into_iter().map(|(name, _)| format!("{path}{prefix}{name}")));
 
-            let file = OwnPath { mount: Mount::Data, volume: volume.clone(), path }.open()?;
+            let file = kernel.namespace.data_path(path).open()?;
             kernel.recorder.check_change(kernel.page_cache.sync(&file, None))?;
         }
         Ok(())

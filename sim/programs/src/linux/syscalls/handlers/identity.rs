@@ -1,18 +1,15 @@
-//! The ids of a process, and its user. The user and the group have one number, so their calls share handlers.
+//! The ids of a process, of its group and of its session, and its umask.
 
 use libc::{mode_t, pid_t};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, USER_ID, UserPtr},
+    abi::Id,
     kernel::{
         routines::call::{OK, Outcome, value},
         state::Kernel,
     },
 };
-
-/// The argument of `setresuid` that keeps an id.
-pub(super) const UNCHANGED: u32 = u32::MAX;
 
 pub(crate) fn getpid(kernel: &mut Kernel) -> Outcome {
     value(kernel.threads.process_id())
@@ -73,35 +70,4 @@ pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
 
 pub(crate) fn umask(kernel: &mut Kernel, mask: mode_t) -> Outcome {
     value(std::mem::replace(&mut kernel.threads.process().umask, mask & 0o777))
-}
-
-pub(crate) fn getuid(_: &mut Kernel) -> Outcome {
-    value(USER_ID)
-}
-
-pub(crate) fn getresuid(
-    kernel: &mut Kernel,
-    real: UserPtr<u32>,
-    effective: UserPtr<u32>,
-    saved: UserPtr<u32>,
-) -> Outcome {
-    for result in [real, effective, saved] {
-        kernel.store(result, &USER_ID)?;
-    }
-    OK
-}
-
-pub(crate) fn setuid(_: &mut Kernel, id: u32) -> Outcome {
-    if id == USER_ID { OK } else { Err(Errno::EPERM) }
-}
-
-pub(crate) fn setreuid(kernel: &mut Kernel, real: u32, effective: u32) -> Outcome {
-    setresuid(kernel, real, effective, UNCHANGED)
-}
-
-pub(crate) fn setresuid(kernel: &mut Kernel, real: u32, effective: u32, saved: u32) -> Outcome {
-    for id in [real, effective, saved].into_iter().filter(|id| *id != UNCHANGED) {
-        setuid(kernel, id)?;
-    }
-    OK
 }

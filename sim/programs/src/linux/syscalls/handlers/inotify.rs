@@ -9,7 +9,7 @@ use crate::linux::{
     },
     kernel::{
         fs::{
-            namespace::Location,
+            location::Location,
             watches::{Instance, Target},
         },
         routines::{
@@ -75,7 +75,12 @@ fn find_target(kernel: &mut Kernel, path: PathPtr, mask: InotifyMask) -> Result<
     if mask.contains(InotifyMask::ONLYDIR) && status.kind() != S_IFDIR {
         return Err(Errno::ENOTDIR);
     }
-    status.check_access(AccessFlags::R_OK)?;
+    kernel.check_access(status, AccessFlags::R_OK)?;
+    if matches!(&location, Location::Own(own) if own.mount.is_shared()) {
+        kernel
+            .recorder
+            .report("watches a shared volume, and gets no event for what other nodes do");
+    }
 
     Ok(match location {
         Location::Own(own) => Target::Own(own.open()?.key),

@@ -41,10 +41,11 @@ fn check_space(kernel: &mut Kernel, id: Result<c_int, Errno>) -> Result<c_int, E
 
 pub(crate) fn shmget(kernel: &mut Kernel, key: c_int, length: u64, flags: c_int) -> Outcome {
     purge_segments(kernel);
+    let owner = kernel.credentials().owner();
     let id = kernel
         .machine
         .segments
-        .open(key, flags, || Segment::new(length, kernel.threads.process_id()));
+        .open(key, flags, owner, || Segment::new(length, kernel.threads.process_id()));
 
     let id = check_space(kernel, id)?;
     if length > kernel.machine.segments.get(id)?.length { Err(Errno::EINVAL) } else { value(id) }
@@ -109,7 +110,8 @@ pub(crate) fn shmctl(
 
 pub(crate) fn semget(kernel: &mut Kernel, key: c_int, count: u32, flags: c_int) -> Outcome {
     let count = count as usize;
-    let id = kernel.machine.semaphores.open(key, flags, || match count {
+    let owner = kernel.credentials().owner();
+    let id = kernel.machine.semaphores.open(key, flags, owner, || match count {
         1..=MAX_SEMAPHORES => {
             Ok(SemaphoreSet { semaphores: vec![Semaphore::default(); count], operation_time: 0 })
         }

@@ -13,7 +13,10 @@ use crate::linux::{
     abi::{Fd, Flock, Id, LockRequest, UserPtr},
     kernel::{
         file::description::{Description, check_offset},
-        fs::locks::{AwaitedRange, Lock, LockOwner},
+        fs::{
+            claims::Usage,
+            locks::{AwaitedRange, Lock, LockOwner},
+        },
         routines::call::{OK, Outcome},
         state::Kernel,
         threads::thread::Wait,
@@ -22,6 +25,7 @@ use crate::linux::{
 
 pub(crate) fn flock(kernel: &mut Kernel, fd: Fd, operation: c_int) -> Outcome {
     let description = kernel.description(fd)?;
+    claim_lock(kernel, &description)?;
     let file = description.status()?.id();
     let owner = LockOwner::Description(Rc::<Description>::downgrade(&description));
     let wanted = Lock { file, owner, range: None, is_exclusive: operation & LOCK_EX != 0 };
@@ -53,6 +57,7 @@ pub(super) fn lock_range(
         _ => return Err(Errno::EINVAL),
     }
 
+    claim_lock(kernel, description)?;
     let owner = match command {
         F_GETLK | F_SETLK | F_SETLKW => LockOwner::Process(kernel.threads.process_id()),
         _ => LockOwner::Description(Rc::<Description>::downgrade(description)),
@@ -68,6 +73,11 @@ pub(super) fn lock_range(
     } else {
         lock(kernel, wanted, matches!(command, F_SETLKW | F_OFD_SETLKW))
     }
+}
+
+fn claim_lock(kernel: &mut Kernel, description: &Description) -> Result<(), Errno> {
+    let Some(file) = description.own_file() else { return Ok(()) };
+    kernel.claim_while_open(description, &file, Usage::Lock)
 }
 
 fn range_of(request: LockRequest, description: &Description) -> Result<Range<u64>, Errno> {

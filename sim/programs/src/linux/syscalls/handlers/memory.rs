@@ -12,7 +12,7 @@ use crate::{
         abi::{Fd, MAX_COMMITTED_BYTES, MapFlags, MsFlags, PAGE_BYTES, ProtFlags, UserPtr},
         kernel::{
             file::{description::Description, device::Device, regular::HostFile},
-            fs::namespace::OwnFile,
+            fs::{claims::Usage, location::OwnFile},
             memory::address_space::{Backing, SharedAddress},
             routines::call::{OK, Outcome, Reply, value},
             state::Kernel,
@@ -204,13 +204,21 @@ fn open_for_mapping(
         return Err(Errno::EACCES);
     }
 
-    let Kernel { threads, page_cache, recorder, .. } = kernel;
     if let Some(file) = description.downcast::<HostFile>() {
-        let (thread, process) = threads.thread_and_process();
+        let (thread, process) = kernel.threads.thread_and_process();
         return process.memory.open_for_mapping(&mut thread.tracee, &file.mapping_source());
     }
 
     let file = description.downcast::<OwnFile>().ok_or(Errno::ENODEV)?.clone();
+
+    // As on overlayfs, a mapping of an image's file does not follow a later change. Nor does a private one of a shared volume's.
+    let is_fixed = file.inode.base_file().is_some() && !may_write;
+    if is_fixed || file.key.mount.is_shared() && !is_shared {
+        return kernel.open_contents(&file, &[]);
+    }
+    kernel.claim_until_stop(&file, Usage::Mapping)?;
+
+    let Kernel { threads, page_cache, recorder, .. } = kernel;
     if page_cache.mapped_file(file.key).is_none() {
         page_cache.evict(&threads.open_files(), &threads.backings());
     }

@@ -12,8 +12,8 @@ use zerocopy::{FromZeros as _, IntoBytes as _};
 use super::{io::write_stream, socket::load_target};
 use crate::linux::{
     abi::{
-        Address, Buffer, ControlBuffer, ControlMessage, Credentials, EpollFlags, Fd, MessageHeader,
-        MessageResult, MsgFlags, OFlag, Timespec, UserPtr,
+        Address, Buffer, ControlBuffer, ControlMessage, EpollFlags, Fd, MessageHeader,
+        MessageResult, MsgFlags, OFlag, Timespec, Ucred, UserPtr,
     },
     kernel::{
         file::{description::Description, interface::Direction},
@@ -360,7 +360,7 @@ fn load_control(
             }
             // A user can claim only the credentials that every packet has anyway.
             (SOL_SOCKET, SCM_CREDENTIALS) => {
-                if message.value::<Credentials>()? != Credentials::of(kernel.threads.process_id()) {
+                if message.value::<Ucred>()? != kernel.sender() {
                     return Err(Errno::EPERM);
                 }
             }

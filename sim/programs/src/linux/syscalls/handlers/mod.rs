@@ -35,3 +35,4 @@ pub(crate) mod status;
 pub(crate) mod system;
 pub(crate) mod time;
 pub(crate) mod timers;
+pub(crate) mod users;

@@ -9,12 +9,11 @@ use crate::linux::{
     kernel::{
         fs::{
             dentries::Anchor,
-            namespace::{Location, OwnFile, OwnPath},
+            location::{Location, OwnFile, OwnPath},
             status::Status,
         },
         routines::{
             call::{OK, Outcome, value},
-            inodes::check_parent,
             paths::{Ending, LastLink},
         },
         state::Kernel,
@@ -107,7 +106,7 @@ pub(crate) fn unlinkat(
     }
 
     let own = kernel.require_own(location)?;
-    check_parent(&own)?;
+    kernel.check_removal(&own)?;
     let dentry = kernel.dentries.find(&own)?;
     let OwnPath { volume, path, .. } = &own;
     let removed =
@@ -170,13 +169,16 @@ pub(crate) fn renameat2(
 
     let old = kernel.require_own(old)?;
     let new = kernel.require_own(new)?;
-    if old.mount != new.mount {
+    if kernel.namespace.is_mount_point(&old) || kernel.namespace.is_mount_point(&new) {
+        return Err(Errno::EBUSY);
+    }
+    if !kernel.namespace.is_one_mount(&old, &new) {
         return Err(Errno::EXDEV);
     }
-    check_parent(&old)?;
-    check_parent(&new)?;
+    kernel.check_removal(&old)?;
+    kernel.check_removal(&new)?;
     if is_directory && old.parent().path != new.parent().path {
-        Status::at(&old)?.check_access(AccessFlags::W_OK)?;
+        kernel.check_access(Status::at(&old)?, AccessFlags::W_OK)?;
     }
 
     let moved = kernel.dentries.find(&old)?;
@@ -213,7 +215,8 @@ pub(crate) fn linkat(
 
     match old {
         _ if is_directory => Err(Errno::EPERM),
-        Location::Own(old) if old.mount == new.mount => {
+        Location::Own(old) if kernel.namespace.is_one_mount(&old, &new) => {
+            kernel.check_link(Status::at(&old)?)?;
             kernel.recorder.check_change(old.volume.link(&old.path, &new.path))?;
             let dentry = kernel.dentries.find(&new)?;
             dentry.report_link_count();
@@ -235,7 +238,8 @@ pub(crate) fn fchdir(kernel: &mut Kernel, fd: Fd) -> Outcome {
 }
 
 fn enter(kernel: &mut Kernel, location: &Location) -> Outcome {
-    kernel.status_at(location)?.check_searchable()?;
+    let status = kernel.status_at(location)?;
+    kernel.check_searchable(status)?;
     kernel.threads.process().directory = match location {
         Location::Own(own) => Anchor::Own(kernel.dentries.find(own)?),
         Location::Host(path) | Location::System(path) => Anchor::Fixed(path.clone()),

@@ -18,8 +18,9 @@ use crate::linux::{
             thread_name::ThreadName,
         },
         fs::{
+            claims::Usage,
             dentries::Dentry,
-            namespace::{Location, OwnFile},
+            location::{Location, OwnFile},
             status::Status,
         },
         routines::{
@@ -105,7 +106,7 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
     match status.kind() {
         S_IFDIR if writes || flags.contains(OFlag::O_CREAT) => return Err(Errno::EISDIR),
         S_IFDIR => {
-            status.check_access(access_of(flags))?;
+            kernel.check_access(status, access_of(flags))?;
             let dentry = match &location {
                 Location::Own(own) => Some(kernel.dentries.find(own)?),
                 Location::Host(_) | Location::System(_) => None,
@@ -123,14 +124,18 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
 
     let system_file =
         if let Location::System(path) = &location { kernel.system_file(path) } else { None };
+    if let Location::System(path) = &location
+        && path.ends_with("/environ")
+        && status.owner().0 != kernel.credentials().user.file_system
+    {
+        return Err(Errno::EACCES);
+    }
+
     match (system_file, location) {
-        (Some(SystemFile::Descriptor(fd)), _) => {
-            let description = kernel.description(fd)?;
-            match description.own_file() {
-                Some(removed) => open_own(kernel, removed, description.dentry(), flags),
-                None => reopen_stream(kernel, fd, flags),
-            }
-        }
+        (Some(SystemFile::Descriptor(description)), _) => match description.own_file() {
+            Some(removed) => open_own(kernel, removed, description.dentry(), flags),
+            None => reopen_stream(kernel, description, flags),
+        },
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
         (Some(SystemFile::SdkOutput), _) => {
             value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
@@ -150,7 +155,10 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
         }
         (_, location) => {
             // Opening a file of the host or a made-up one for writing also comes here, and is refused.
-            let own = kernel.require_own(location)?;
+            let own = match location {
+                Location::Own(own) if !writes || status.kind() == S_IFIFO => own,
+                other => kernel.require_own(other)?,
+            };
             let dentry = kernel.dentries.find(&own)?;
             open_own(kernel, dentry.file().clone(), Some(dentry), flags)
         }
@@ -158,8 +166,7 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
 }
 
 /// Opens `/dev/fd/N` of a stream. That duplicates the descriptor, which is right only if the flags agree.
-fn reopen_stream(kernel: &mut Kernel, fd: Fd, flags: OFlag) -> Outcome {
-    let description = kernel.description(fd)?;
+fn reopen_stream(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag) -> Outcome {
     let has_access =
         if allows_writes(flags) { description.is_writable() } else { description.is_readable() };
     if !has_access || (flags ^ description.flags()).contains(OFlag::O_NONBLOCK) {
@@ -168,7 +175,7 @@ fn reopen_stream(kernel: &mut Kernel, fd: Fd, flags: OFlag) -> Outcome {
             .report("opens a stream again through /dev/fd, which keeps the flags of the original");
     }
 
-    value(kernel.duplicate(fd, flags.contains(OFlag::O_CLOEXEC), Fd(0))?)
+    value(kernel.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))?)
 }
 
 fn open_own(
@@ -178,12 +185,13 @@ fn open_own(
     flags: OFlag,
 ) -> Outcome {
     let status = Status::of(&file)?;
-    status.check_access(access_of(flags))?;
+    kernel.check_access(status, access_of(flags))?;
 
     match status.kind() {
         _ if flags.contains(OFlag::O_PATH) => {}
         S_IFREG if flags.contains(OFlag::O_TRUNC) => {
             kernel.recorder.check_change(kernel.page_cache.set_length(&file, 0))?;
+            kernel.clear_set_ids_on_write(&file)?;
             file.mark_modified()?;
 
             // Watches learn of the truncation after the opening.
@@ -191,10 +199,13 @@ fn open_own(
             kernel.description(fd)?.report(InotifyMask::MODIFY);
             return value(fd);
         }
+        // Only the first write would clear them on Linux.
+        S_IFREG if allows_writes(flags) => kernel.clear_set_ids_on_write(&file)?,
         S_IFREG => {}
         S_IFIFO => {
-            let fifo = Box::new(kernel.fifos.open(file, flags)?);
+            let fifo = Box::new(kernel.fifos.open(file.clone(), flags)?);
             let description = Description::new(kernel.next_number(), fifo, dentry, flags);
+            kernel.claim_while_open(&description, &file, Usage::Endpoint)?;
             kernel.threads.notify();
             return wait_for_peer(kernel, description, flags);
         }

@@ -9,7 +9,7 @@ use crate::linux::{
     abi::{Fd, Id, OFlag, UserPtr},
     kernel::{
         file::{description::Description, pidfd::PidFd},
-        fs::namespace::within,
+        fs::location::within,
         routines::call::{Outcome, value},
         state::Kernel,
         threads::process::INIT_ID,

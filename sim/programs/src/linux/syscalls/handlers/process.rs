@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
 use super::{
-    capabilities::{read_bounding_set, use_ambient_set},
+    capabilities::{drop_from_bounding_set, read_bounding_set, use_ambient_set},
     pidfd::{install_pidfd, process_of_pidfd, store_next_pidfd},
 };
 use crate::linux::{
@@ -21,6 +21,7 @@ use crate::linux::{
         SignalInfo, UserPtr, Variadic, WaitPidFlag, padded,
     },
     kernel::{
+        credentials::Capability,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
         threads::thread::{MAX_NAME_BYTES, Wait},
@@ -195,6 +196,7 @@ pub(crate) fn prctl(
     fifth: u64,
 ) -> Outcome {
     let (thread, process) = kernel.threads.thread_and_process();
+    let credentials = &mut thread.attributes.credentials;
     match option {
         PR_GET_NAME => {
             let name = padded::<{ MAX_NAME_BYTES + 1 }>(thread.attributes.name.as_bytes());
@@ -224,25 +226,28 @@ pub(crate) fn prctl(
             OK
         }
 
-        // The user has no privileges, so these flags only read back.
-        PR_GET_NO_NEW_PRIVS => value(thread.attributes.has_no_new_privileges),
+        PR_GET_NO_NEW_PRIVS => value(credentials.has_no_new_privileges),
         PR_SET_NO_NEW_PRIVS => {
-            thread.attributes.has_no_new_privileges = true;
+            credentials.has_no_new_privileges = true;
             OK
         }
-        PR_GET_KEEPCAPS => value(thread.attributes.keeps_capabilities),
+        PR_GET_KEEPCAPS => value(credentials.secure_bits & SECBIT_KEEP_CAPS != 0),
         PR_SET_KEEPCAPS if argument.get::<u64>() > 1 => Err(Errno::EINVAL),
         PR_SET_KEEPCAPS => {
-            thread.attributes.keeps_capabilities = argument.get::<u64>() == 1;
+            let bit = argument.get::<c_int>() * SECBIT_KEEP_CAPS;
+            credentials.secure_bits = credentials.secure_bits & !SECBIT_KEEP_CAPS | bit;
             OK
         }
-        PR_GET_SECUREBITS => {
-            value(if thread.attributes.keeps_capabilities { SECBIT_KEEP_CAPS } else { 0 })
+        PR_GET_SECUREBITS => value(credentials.secure_bits),
+        PR_SET_SECUREBITS => {
+            credentials.require(Capability::Setpcap)?;
+            credentials.secure_bits = argument.get();
+            OK
         }
 
-        PR_CAPBSET_READ => read_bounding_set(argument.get()),
-        PR_CAP_AMBIENT => use_ambient_set(argument.get(), third, [fourth, fifth]),
-        PR_CAPBSET_DROP | PR_SET_SECUREBITS => Err(Errno::EPERM),
+        PR_CAPBSET_READ => read_bounding_set(kernel, argument.get()),
+        PR_CAPBSET_DROP => drop_from_bounding_set(kernel, argument.get()),
+        PR_CAP_AMBIENT => use_ambient_set(kernel, argument.get(), third, [fourth, fifth]),
 
         // The machine has no core dumps or huge pages, and any timer may be late.
         PR_GET_DUMPABLE => value(1),

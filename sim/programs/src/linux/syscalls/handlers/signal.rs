@@ -72,12 +72,21 @@ pub(crate) fn rt_sigpending(kernel: &mut Kernel, result: UserPtr<SignalSet>) -> 
 
 pub(crate) fn kill(kernel: &mut Kernel, selection: Selection, number: c_int) -> Outcome {
     let info = signal_from_caller(kernel, number, SI_USER)?;
-    let targets = kernel.threads.select(selection);
+    let mut targets = kernel.threads.select(selection);
     if targets.is_empty() {
         let is_init = matches!(selection, Selection::Process(INIT_ID));
         return Err(if is_init { Errno::EPERM } else { Errno::ESRCH });
     }
 
+    targets.retain(|id| kernel.check_signal(*id).is_ok());
+    if targets.is_empty() {
+        return Err(Errno::EPERM);
+    }
+
+    // Only a signal from outside its container can kill process 1.
+    targets.retain(|id| {
+        *id != INIT_ID || number != SIGKILL && !matches!(selection, Selection::Others)
+    });
     if let Some(info) = info {
         for id in targets {
             kernel.signal_process(id, info);
@@ -181,7 +190,13 @@ fn signal_from_caller(
 ) -> Result<Option<SignalInfo>, Errno> {
     match number {
         0 => Ok(None),
-        1..=MAX_SIGNAL => Ok(Some(SignalInfo::new(number, code, kernel.threads.process_id()))),
+        1..=MAX_SIGNAL => {
+            let sender = kernel.threads.sender();
+            Ok(Some(SignalInfo {
+                user: sender.user,
+                ..SignalInfo::new(number, code, sender.process)
+            }))
+        }
         _ => Err(Errno::EINVAL),
     }
 }

@@ -11,12 +11,12 @@ use nix::errno::Errno;
 
 use crate::linux::{
     abi::{
-        Address, EpollFlags, Fd, InterfaceList, InterfaceQuery, InterfaceValue, MsgFlags, OFlag,
-        Shutdown, SocketType, UserPtr, is_socket_path,
+        AccessFlags, Address, EpollFlags, Fd, InterfaceList, InterfaceQuery, InterfaceValue,
+        MsgFlags, OFlag, Shutdown, SocketType, UserPtr, is_socket_path,
     },
     kernel::{
         file::{description::Description, interface::Direction},
-        fs::namespace::Location,
+        fs::{claims::Usage, location::Location},
         net::interfaces::Interface,
         routines::{
             call::{OK, Outcome, value},
@@ -93,7 +93,7 @@ pub(crate) fn socketpair(
         return Err(Errno::EOPNOTSUPP);
     }
 
-    let [one, other] = Socket::pair(kind, kernel.threads.process_id());
+    let [one, other] = Socket::pair(kind, kernel.sender());
     let flags = socket_type.flags | OFlag::O_RDWR;
     let one = kernel.install(one, flags)?;
     let other = kernel.install(other, flags).or_else(|error| kernel.close(one).and(Err(error)))?;
@@ -127,10 +127,19 @@ pub(super) fn load_target(
 ) -> Result<Name, Errno> {
     let mut name = Name { address: kernel.load_address(address, length)?, inode: None };
     if let Some(location) = locate(kernel, family, &name.address, LastLink::Follow)? {
-        if kernel.status_at(&location)?.kind() != S_IFSOCK {
+        let status = kernel.status_at(&location)?;
+        if status.kind() != S_IFSOCK {
             return Err(Errno::ECONNREFUSED);
         }
-        name.inode = Some(kernel.require_own(location)?.open()?.key);
+        kernel.check_access(status, AccessFlags::W_OK)?;
+
+        // A mount that is read-only still lets a socket be reached.
+        let file = match location {
+            Location::Own(own) => own.open()?,
+            other => kernel.require_own(other)?.open()?,
+        };
+        kernel.claim_until_stop(&file, Usage::Endpoint)?;
+        name.inode = Some(file.key);
     }
     Ok(name)
 }
@@ -148,7 +157,9 @@ pub(crate) fn bind(kernel: &mut Kernel, fd: Fd, address: UserPtr<Address>, lengt
         if !socket()?.transport.local_address().unix()?.is_empty() {
             return Err(Errno::EINVAL);
         }
-        name.inode = Some(kernel.create_inode(location, InodeKind::Socket, 0o777)?.key);
+        let file = kernel.create_inode(location, InodeKind::Socket, 0o777)?;
+        kernel.claim_while_open(&description, &file, Usage::Endpoint)?;
+        name.inode = Some(file.key);
     }
     kernel.with_context(|context| socket()?.transport.bind(context, &name)).and(OK)
 }
@@ -320,7 +331,7 @@ pub(super) fn count_in_flight(
 /// Handles `SIOCGIFCONF`. Without a buffer, it only returns the length that it needs.
 pub(super) fn list_interfaces(kernel: &mut Kernel, argument: UserPtr<InterfaceList>) -> Outcome {
     let list = kernel.load(argument)?;
-    let interfaces = Interface::all_of(kernel.network.hosts().own());
+    let interfaces = Interface::all_of(kernel.network.hosts());
     let mut entries = Vec::from_iter(interfaces.iter().filter_map(|it| it.describe(SIOCGIFADDR)));
     if !list.entries.is_null() {
         entries.truncate(list.length as usize / size_of::<InterfaceValue>());
@@ -337,7 +348,7 @@ pub(super) fn describe_interface(
     argument: UserPtr<InterfaceQuery>,
 ) -> Outcome {
     let query = kernel.load(argument)?;
-    let interfaces = Interface::all_of(kernel.network.hosts().own());
+    let interfaces = Interface::all_of(kernel.network.hosts());
     let interface = interfaces.iter().find(|it| it.is_selected(request, &query));
 
     match interface.ok_or(Errno::ENODEV)?.describe(request) {

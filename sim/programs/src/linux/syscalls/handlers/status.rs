@@ -1,7 +1,7 @@
 //! The calls that describe files and list directories.
 
 use harness::guest::Volume;
-use libc::{EXT4_SUPER_MAGIC, c_int};
+use libc::{EXT4_SUPER_MAGIC, PROC_SUPER_MAGIC, c_int};
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
@@ -12,7 +12,10 @@ use crate::linux::{
     },
     kernel::{
         file::directory::Directory,
-        fs::{namespace::Location, status::BLOCK_BYTES},
+        fs::{
+            location::{Location, within},
+            status::BLOCK_BYTES,
+        },
         routines::{
             call::{OK, Outcome, value},
             paths::LastLink,
@@ -53,7 +56,8 @@ pub(crate) fn newfstatat(
 }
 
 pub(crate) fn fstat(kernel: &mut Kernel, fd: Fd, result: UserPtr<Stat>) -> Outcome {
-    let status = kernel.description(fd)?.status()?;
+    let description = kernel.description(fd)?;
+    let status = kernel.status_of(&description)?;
     kernel.store(result, &status.to_stat())
 }
 
@@ -61,12 +65,27 @@ pub(crate) fn statfs(kernel: &mut Kernel, path: PathPtr, result: UserPtr<Statfs>
     let location = kernel.locate(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?;
     kernel.status_at(&location)?;
     let volume = if let Location::Own(own) = &location { Some(&own.volume) } else { None };
-    kernel.store(result, &disk_status(volume))
+    let status = disk_status(volume);
+    store_file_system(kernel, result, status, Some(&location.absolute()))
 }
 
 pub(crate) fn fstatfs(kernel: &mut Kernel, fd: Fd, result: UserPtr<Statfs>) -> Outcome {
-    let file = kernel.description(fd)?.own_file();
-    kernel.store(result, &disk_status(file.as_ref().map(|file| file.inode.volume())))
+    let description = kernel.description(fd)?;
+    let status = disk_status(description.own_file().as_ref().map(|file| file.inode.volume()));
+    store_file_system(kernel, result, status, description.path().ok().flatten().as_deref())
+}
+
+/// Stores the status of a path's file system. The tools that drop a container's privileges trust only a `/proc` of that type.
+fn store_file_system(
+    kernel: &mut Kernel,
+    result: UserPtr<Statfs>,
+    mut status: Statfs,
+    path: Option<&str>,
+) -> Outcome {
+    if kernel.namespace.mounts().is_some() && path.and_then(|it| within(it, "/proc")).is_some() {
+        status.magic = PROC_SUPER_MAGIC;
+    }
+    kernel.store(result, &status)
 }
 
 /// Describes a disk. A full one keeps its size, as if another program had taken the space.
@@ -115,12 +134,20 @@ pub(crate) fn faccessat2(
     let location = kernel.locate(directory, path, flags.into())?;
     let status = kernel.status_at(&location)?;
 
-    let is_read_only =
-        matches!(&location, Location::Host(path) if !kernel.namespace.is_overlaid(path));
+    let is_read_only = match &location {
+        Location::Own(own) => kernel.namespace.is_read_only(&own.absolute()),
+        Location::Host(path) => !kernel.namespace.is_overlaid(path),
+        Location::System(_) => false,
+    };
     if is_read_only && wanted.contains(AccessFlags::W_OK) {
         return Err(Errno::EROFS);
     }
-    status.check_access(wanted).and(OK)
+
+    let mut credentials = kernel.credentials();
+    if !flags.contains(AtFlags::AT_EACCESS) {
+        credentials = credentials.of_real_ids();
+    }
+    status.check_access(wanted, &credentials).and(OK)
 }
 
 pub(crate) fn readlink(

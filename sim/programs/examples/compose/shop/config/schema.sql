@@ -1,0 +1,3 @@
+CREATE TABLE orders (
+    value bigint PRIMARY KEY
+);

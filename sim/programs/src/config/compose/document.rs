@@ -1,0 +1,275 @@
+//! A compose file as Compose resolves it: without anchors, variables, includes and short forms.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    path::PathBuf,
+    process::Command,
+};
+
+use harness::low_level::text::{one_line, print_stderr};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{keys, messages::unknown_service};
+use crate::{
+    host::tool::{self, ToolError},
+    image::config::nullable,
+    text::{excerpt, file_name, shell_word},
+};
+
+/// The commands under which Compose is installed.
+const COMMANDS: [&[&str]; 2] = [&["docker-compose"], &["docker", "compose"]];
+const MAX_SHOWN_LINES: usize = 8;
+
+const NOT_INSTALLED: &str = "reading a compose file needs Docker Compose 2 or later, but no daemon. Install the package \
+    docker-compose-plugin, docker-compose-v2 or conda-forge's docker-compose";
+
+#[derive(Deserialize)]
+pub(crate) struct Document {
+    pub(super) name: String,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(crate) services: BTreeMap<String, Service>,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) secrets: BTreeMap<String, FileSource>,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) configs: BTreeMap<String, FileSource>,
+    /// The keys that it has, and that have no effect on a run.
+    #[serde(skip)]
+    harmless_keys: BTreeSet<String>,
+    /// The start of a command of Compose on it.
+    #[serde(skip)]
+    pub(super) command: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Service {
+    pub(super) image: Option<String>,
+    pub(super) build: Option<Value>,
+    pub(super) platform: Option<String>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) command: Option<Vec<String>>,
+    /// A variable without a value is not set.
+    pub(super) environment: BTreeMap<String, Option<String>>,
+    pub(super) user: Option<String>,
+    pub(super) group_add: Vec<String>,
+    pub(super) working_dir: Option<String>,
+    pub(super) init: bool,
+    pub(super) stdin_open: bool,
+    pub(super) tty: bool,
+    pub(super) stop_signal: Option<String>,
+    pub(super) stop_grace_period: Option<String>,
+
+    pub(super) depends_on: BTreeMap<String, Dependency>,
+    pub(super) healthcheck: Option<HealthKeys>,
+    pub(super) restart: Option<String>,
+    scale: Option<u32>,
+    pub(super) deploy: Option<Deploy>,
+
+    pub(super) volumes: Vec<VolumeMount>,
+    pub(super) tmpfs: Vec<String>,
+    pub(super) secrets: Vec<FileMount>,
+    pub(super) configs: Vec<FileMount>,
+    pub(super) read_only: bool,
+
+    pub(super) container_name: Option<String>,
+    pub(super) hostname: Option<String>,
+    pub(super) network_mode: Option<String>,
+    pub(super) networks: BTreeMap<String, Option<Attachment>>,
+    pub(super) links: Vec<String>,
+    pub(super) extra_hosts: Vec<String>,
+    pub(crate) ports: Vec<Port>,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+pub(super) enum Condition {
+    #[serde(rename = "service_started")]
+    Started,
+    #[serde(rename = "service_healthy")]
+    Healthy,
+    #[serde(rename = "service_completed_successfully")]
+    Completed,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Dependency {
+    pub(super) condition: Condition,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct HealthKeys {
+    pub(super) test: Option<Vec<String>>,
+    pub(super) interval: Option<String>,
+    pub(super) timeout: Option<String>,
+    pub(super) start_period: Option<String>,
+    pub(super) retries: Option<u32>,
+    pub(super) disable: bool,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Deploy {
+    replicas: Option<u32>,
+    pub(super) restart_policy: Option<RestartPolicy>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct RestartPolicy {
+    pub(super) condition: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum MountKind {
+    Bind,
+    Volume,
+    Tmpfs,
+}
+
+#[derive(Deserialize)]
+pub(super) struct VolumeMount {
+    #[serde(rename = "type")]
+    pub(super) kind: MountKind,
+    /// An anonymous volume and a tmpfs have none.
+    pub(super) source: Option<String>,
+    pub(super) target: String,
+    #[serde(default)]
+    pub(super) read_only: bool,
+}
+
+/// A service's use of a secret or a config.
+#[derive(Deserialize)]
+pub(super) struct FileMount {
+    pub(super) source: String,
+    pub(super) target: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct FileSource {
+    pub(super) file: Option<PathBuf>,
+    pub(super) environment: Option<String>,
+    pub(super) content: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Attachment {
+    #[serde(default)]
+    pub(super) aliases: Vec<String>,
+    pub(super) ipv4_address: Option<Ipv4Addr>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Port {
+    pub(crate) target: u16,
+}
+
+impl Service {
+    pub(super) fn nodes(&self) -> u32 {
+        self.scale.or(self.deploy.as_ref().and_then(|deploy| deploy.replicas)).unwrap_or(1)
+    }
+}
+
+/// Replaces each `$$`, with which Compose keeps its output from being interpolated again.
+fn unescape(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = text.replace("$$", "$"),
+        Value::Array(values) => values.iter_mut().for_each(unescape),
+        Value::Object(entries) => entries.values_mut().for_each(unescape),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+fn indented(text: &str) -> String {
+    text.lines()
+        .take(MAX_SHOWN_LINES)
+        .map(|line| format!("\n  {}", excerpt(line.as_bytes())))
+        .collect()
+}
+
+/// Returns the words of the first command that is a Compose with JSON.
+fn find_compose() -> Result<&'static [&'static str], String> {
+    let is_suitable = |words: &&[&str]| {
+        let version =
+            tool::query(Command::new(words[0]).args(&words[1..]).args(["version", "--short"]));
+        version.is_ok_and(|answer| !answer.stdout.starts_with(b"1."))
+    };
+    COMMANDS.into_iter().find(is_suitable).ok_or_else(|| NOT_INSTALLED.into())
+}
+
+impl Document {
+    /// Lets Compose resolve some files, and leaves some services out.
+    pub(crate) fn resolve(paths: &[PathBuf], without: &[String]) -> Result<Self, String> {
+        if let Some(path) = paths.iter().find(|path| !path.is_file()) {
+            return Err(format!(
+                "{} is not a compose file: it is missing, or a directory",
+                file_name(path)
+            ));
+        }
+
+        let words = find_compose()?;
+        let mut command = Command::new(words[0]);
+        command.args(&words[1..]);
+        let mut shown = words.join(" ");
+        for path in paths {
+            command.arg("-f").arg(path);
+            shown += &format!(" -f {}", shell_word(path));
+        }
+
+        let answer = match tool::query(command.args(["config", "--format", "json"])) {
+            Ok(answer) => answer,
+            Err(ToolError::NotInstalled) => return Err(NOT_INSTALLED.into()),
+            Err(ToolError::Failed(cause)) => {
+                return Err(format!(
+                    "`{} config` rejects it:{}",
+                    one_line(&shown),
+                    indented(&cause)
+                ));
+            }
+        };
+        if !answer.stderr.is_empty() {
+            print_stderr(&format!("warning: Compose says:{}", indented(&answer.stderr)));
+        }
+        Ok(Self { command: one_line(&shown), ..Self::parse(&answer.stdout, without)? })
+    }
+
+    /// Reads the output of Compose.
+    pub(crate) fn parse(json: &[u8], without: &[String]) -> Result<Self, String> {
+        let invalid = |error: serde_json::Error| {
+            format!("cannot use the output of Compose: {}", excerpt(error.to_string().as_bytes()))
+        };
+        let mut value: Value = serde_json::from_slice(json).map_err(invalid)?;
+        unescape(&mut value);
+
+        if let Some(services) = value.get_mut("services").and_then(Value::as_object_mut) {
+            if let Some(name) = without.iter().find(|name| !services.contains_key(*name)) {
+                return Err(format!(
+                    "`without_services`: {}",
+                    unknown_service(name, services.keys())
+                ));
+            }
+            services.retain(|name, _| !without.contains(name));
+        }
+
+        let harmless_keys = keys::check(&value)?;
+        let mut document: Self = serde_json::from_value(value).map_err(invalid)?;
+        document.services.retain(|_, service| service.nodes() > 0);
+        Ok(Self { harmless_keys, ..document })
+    }
+
+    /// Describes what it has, and what a run does without.
+    pub(super) fn gaps(&self) -> Vec<String> {
+        let mut gaps = Vec::new();
+        let networks: BTreeSet<_> =
+            self.services.values().flat_map(|it| it.networks.keys()).collect();
+        if networks.len() > 1 {
+            gaps.push("the separation of the networks: every service reaches every other".into());
+        }
+
+        if !self.harmless_keys.is_empty() {
+            let keys: Vec<_> = self.harmless_keys.iter().map(String::as_str).collect();
+            gaps.push(format!("these keys, which have no effect in a run: {}", keys.join(", ")));
+        }
+        gaps
+    }
+}

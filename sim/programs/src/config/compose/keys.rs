@@ -1,0 +1,105 @@
+//! The keys of a compose file. Each is honored, harmless or refused, so none is dropped silently.
+//!
+//! A pattern is a path in which `*` stands for a name of the user's or an element of a list. It covers all beneath it.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::text::excerpt;
+
+const SERVICE: &str = "services.*.";
+
+const HONORED: &str = "name networks volumes.*.name \
+    secrets.*.name secrets.*.file secrets.*.environment secrets.*.content \
+    configs.*.name configs.*.file configs.*.environment configs.*.content";
+
+const HARMLESS: &str = "version volumes.*.external volumes.*.driver volumes.*.labels";
+
+const HONORED_IN_SERVICE: &str = "image build platform profiles \
+    entrypoint command environment env_file user group_add working_dir init stdin_open stop_signal stop_grace_period \
+    depends_on healthcheck restart scale deploy.replicas deploy.restart_policy \
+    volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.bind.create_host_path tmpfs read_only \
+    secrets.*.source secrets.*.target configs.*.source configs.*.target \
+    container_name hostname links extra_hosts network_mode networks.*.aliases networks.*.ipv4_address";
+
+/// These concern the host, its limits or its tools. Or they narrow or widen what a container may do.
+const HARMLESS_IN_SERVICE: &str = "ports expose labels label_file annotations logging attach develop tty \
+    pull_policy pull_refresh_after runtime isolation userns_mode storage_opt \
+    cap_add cap_drop privileged security_opt sysctls ulimits cgroup cgroup_parent blkio_config \
+    cpus cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset \
+    mem_limit mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj pids_limit shm_size \
+    deploy.resources deploy.placement deploy.mode deploy.labels deploy.update_config deploy.rollback_config \
+    deploy.endpoint_mode dns dns_opt dns_search domainname mac_address \
+    networks.*.priority networks.*.gw_priority networks.*.mac_address networks.*.driver_opts \
+    volumes.*.bind.propagation volumes.*.bind.selinux volumes.*.bind.recursive volumes.*.consistency volumes.*.tmpfs \
+    volumes.*.volume.nocopy volumes.*.volume.labels \
+    secrets.*.uid secrets.*.gid secrets.*.mode configs.*.uid configs.*.gid configs.*.mode";
+
+fn patterns(top: &str, in_service: &str) -> Vec<String> {
+    let of_service = in_service.split(' ').map(|pattern| format!("{SERVICE}{pattern}"));
+    top.split(' ').map(String::from).chain(of_service).collect()
+}
+
+struct Walk {
+    honored: Vec<String>,
+    harmless: Vec<String>,
+    seen_harmless: BTreeSet<String>,
+    refused: Vec<String>,
+}
+
+impl Walk {
+    fn has_patterns_below(&self, prefix: &str) -> bool {
+        self.honored.iter().chain(&self.harmless).any(|pattern| pattern.starts_with(prefix))
+    }
+
+    /// Visits the entries of a value. Its pattern and its path are empty, or end with a dot.
+    fn visit_entries(&mut self, value: &Value, pattern: &str, path: &str) {
+        let entries: Vec<(String, &Value)> = match value {
+            Value::Object(entries) => entries.iter().map(|(key, it)| (key.clone(), it)).collect(),
+            Value::Array(values) => {
+                (1_u32..).zip(values).map(|(at, it)| (at.to_string(), it)).collect()
+            }
+            _ => Vec::new(),
+        };
+
+        let has_names = self.has_patterns_below(&format!("{pattern}*"));
+        for (key, value) in entries {
+            let is_unset = value.is_null() || value.as_object().is_some_and(|it| it.is_empty());
+            if has_names {
+                self.visit(value, &format!("{pattern}*"), &format!("{path}{key}"));
+            } else if !is_unset && !key.starts_with("x-") {
+                self.visit(value, &format!("{pattern}{key}"), &format!("{path}{key}"));
+            }
+        }
+    }
+
+    fn visit(&mut self, value: &Value, pattern: &str, path: &str) {
+        if self.harmless.iter().any(|known| known == pattern) {
+            self.seen_harmless.insert(pattern.trim_start_matches(SERVICE).replace(".*", ""));
+        } else if self.has_patterns_below(&format!("{pattern}.")) {
+            self.visit_entries(value, &format!("{pattern}."), &format!("{path}."));
+        } else if self.honored.iter().all(|known| known != pattern) {
+            self.refused.push(format!("`{path}`"));
+        }
+    }
+}
+
+/// Returns the harmless keys of a document, unless it has one that is refused.
+pub(super) fn check(document: &Value) -> Result<BTreeSet<String>, String> {
+    let mut walk = Walk {
+        honored: patterns(HONORED, HONORED_IN_SERVICE),
+        harmless: patterns(HARMLESS, HARMLESS_IN_SERVICE),
+        seen_harmless: BTreeSet::new(),
+        refused: Vec::new(),
+    };
+    walk.visit_entries(document, "", "");
+
+    if walk.refused.is_empty() {
+        return Ok(walk.seen_harmless);
+    }
+    Err(format!(
+        "a run cannot honor {}. Remove that, or leave its service out with `without_services`",
+        excerpt(walk.refused.join(", ").as_bytes())
+    ))
+}

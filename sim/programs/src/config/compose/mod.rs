@@ -1,0 +1,108 @@
+//! The roles of a compose file.
+//!
+//! Compose itself resolves the syntax ([`document`]), and [`keys`] refuses what a run could not honor. Each service then becomes
+//! a program ([`service`]) with its [`volumes`], and [`replicas`] groups the services into roles.
+
+pub(super) mod document;
+mod inputs;
+mod keys;
+mod messages;
+mod replicas;
+mod service;
+mod templates;
+mod volumes;
+
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+
+use self::{
+    document::Document, messages::of_service, replicas::group, service::Member, volumes::Volumes,
+};
+pub(super) use self::{inputs::Inputs, replicas::ServiceRole};
+use crate::{supervision::names::NameTable, text::file_name};
+
+/// The maximum number of containers, which is that of a run's hosts.
+const MAX_CONTAINERS: u32 = 100;
+
+#[derive(Default)]
+pub(super) struct Project {
+    pub(super) roles: Vec<ServiceRole>,
+    pub(super) names: Arc<NameTable>,
+    /// Whether it has a health check, a test command, or a sign of assertions.
+    pub(super) checks_something: bool,
+}
+
+impl Project {
+    pub(super) fn load(inputs: &Inputs<'_>) -> Result<Self, String> {
+        let document = Document::resolve(&inputs.paths, &inputs.file.without_services)?;
+        let total =
+            document.services.values().map(|service| u64::from(service.nodes())).sum::<u64>();
+        if !(1..=MAX_CONTAINERS.into()).contains(&total) {
+            return Err(format!(
+                "a run has from 1 to {MAX_CONTAINERS} containers, and not {total}"
+            ));
+        }
+
+        let mut members = BTreeMap::new();
+        for name in document.services.keys() {
+            let member =
+                Member::new(name, &document, inputs).map_err(|it| of_service(name, &it))?;
+            members.insert(name.clone(), member);
+        }
+
+        let volumes = Volumes::new(&document, &members)?;
+        for (name, member) in &mut members {
+            volumes.mount(member, &document).map_err(|cause| of_service(name, &cause))?;
+        }
+
+        let other_templates = templates::add_test_commands(&mut members, inputs.file)?;
+        let has_tests = members.values().any(|member| !member.test_commands.is_empty());
+        let has_health = members.values().any(|member| member.program.has_health_check());
+        let checks_something = has_tests || has_health || members.values().any(|it| it.has_sdk);
+
+        let mut gaps = Vec::new();
+        if !has_tests && !inputs.file.has_own_checks() {
+            gaps.push(only_health(has_health));
+        }
+        gaps.extend(unused_override(&inputs.paths));
+        gaps.extend(other_templates);
+        gaps.extend(unchecked_health(&members));
+        gaps.extend(volumes.gaps());
+        gaps.extend(document.gaps());
+
+        let names = Arc::new(service::name_table(&document)?);
+        let mut roles = group(members, inputs.file.setup_complete.unwrap_or(has_tests));
+        let first = &mut roles[0].programs[0];
+        *first = first.clone().with_gaps(gaps);
+        Ok(Self { roles, names, checks_something })
+    }
+
+    pub(super) fn role(&self, name: &str) -> Option<&ServiceRole> {
+        self.roles.iter().find(|role| role.name == name)
+    }
+}
+
+/// Says how little a test without requests checks.
+fn only_health(has_health: bool) -> String {
+    let checked = if has_health { "becomes healthy again and " } else { "" };
+    format!(
+        "any request, and any data: all that this test checks is that each service {checked}keeps running, and any assertions in the programs. \
+         `orrery-sim init --from` starts a test with a workload"
+    )
+}
+
+/// Names the file that Compose would merge by itself, if the test lists only the other.
+fn unused_override(paths: &[PathBuf]) -> Option<String> {
+    let [only] = paths else { return None };
+    let mut overrides =
+        ["yaml", "yml"].into_iter().map(|it| only.with_extension(format!("override.{it}")));
+    let name = file_name(overrides.find(|path| path.is_file())?.file_name()?.as_ref());
+    Some(format!("{name}, which applies only if `compose` lists it"))
+}
+
+fn unchecked_health(members: &BTreeMap<String, Member>) -> Option<String> {
+    let is_unchecked = |member: &&Member| {
+        !member.program.has_health_check() && !member.is_job && member.test_commands.is_empty()
+    };
+    let names: Vec<_> = members.values().filter(is_unchecked).map(|it| it.name.as_str()).collect();
+    (!names.is_empty()).then(|| format!("the health of {} (`healthcheck`)", names.join(", ")))
+}

@@ -1,0 +1,190 @@
+//! The mounts of the services.
+//!
+//! A volume or a directory is *shared* if several containers mount it, and one may write it. Any other mount is a part of its
+//! node's own disk, which faults reach.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{
+    document::{Document, FileMount, FileSource, MountKind, VolumeMount},
+    messages::of_service,
+    service::Member,
+};
+use crate::{
+    image::container::{Mount, SharedVolume, Source},
+    text::{excerpt, file_name},
+};
+
+const MAX_SECRET_MEBIBYTES: u64 = 1;
+
+/// The kind of a mount and its source, which together identify a volume.
+type VolumeKey = (MountKind, String);
+
+pub(super) struct Volumes {
+    shared: BTreeMap<VolumeKey, Arc<SharedVolume>>,
+}
+
+fn key_of(mount: &VolumeMount) -> Option<VolumeKey> {
+    Some((mount.kind, mount.source.clone().filter(|source| !source.is_empty())?))
+}
+
+/// Returns a mount as if no other container had it.
+fn private_mount(mount: &VolumeMount) -> Mount {
+    let source = match (mount.kind, &mount.source) {
+        (MountKind::Bind, Some(path)) => Source::Bind(PathBuf::from(path)),
+        (MountKind::Tmpfs, _) => Source::Tmpfs,
+        _ => Source::Volume,
+    };
+    Mount { target: mount.target.clone(), source, is_read_only: mount.read_only }
+}
+
+fn read_secret(source: &FileSource) -> Result<Vec<u8>, String> {
+    match source {
+        FileSource { content: Some(text), .. } => Ok(text.clone().into_bytes()),
+        FileSource { environment: Some(name), .. } => {
+            env::var(name).map(String::into_bytes).map_err(|_| {
+                format!("export the variable {}, which holds it", excerpt(name.as_bytes()))
+            })
+        }
+        FileSource { file: Some(path), .. } => {
+            let unreadable = |cause: &str| format!("cannot read {}: {cause}", file_name(path));
+            let metadata = path.metadata().map_err(|error| unreadable(&error.to_string()))?;
+            if !metadata.is_file() || metadata.len() > MAX_SECRET_MEBIBYTES << 20 {
+                return Err(unreadable(&format!(
+                    "it is not a file of at most {MAX_SECRET_MEBIBYTES} MiB"
+                )));
+            }
+
+            let mut bytes = Vec::new();
+            let read = File::open(path).and_then(|mut file| file.read_to_end(&mut bytes));
+            read.map(|_| bytes).map_err(|error| unreadable(&error.to_string()))
+        }
+        _ => Err("it needs a `file`, an `environment` or a `content`".into()),
+    }
+}
+
+/// Returns the mount of a secret or a config. A relative target is in `directory`.
+fn file_mount(
+    mount: &FileMount,
+    sources: &BTreeMap<String, FileSource>,
+    directory: &str,
+) -> Result<Mount, String> {
+    let failure = |cause: &str| format!("{}: {cause}", excerpt(mount.source.as_bytes()));
+    let source = sources.get(&mount.source).ok_or_else(|| failure("it is not defined"))?;
+    let bytes = read_secret(source).map_err(|cause| failure(&cause))?;
+
+    let target = Path::new(directory).join(mount.target.as_ref().unwrap_or(&mount.source));
+    Ok(Mount {
+        target: target.to_string_lossy().into(),
+        source: Source::File(bytes),
+        is_read_only: true,
+    })
+}
+
+impl Volumes {
+    pub(super) fn new(
+        document: &Document,
+        members: &BTreeMap<String, Member>,
+    ) -> Result<Self, String> {
+        let mut uses: BTreeMap<VolumeKey, Vec<(&Member, &VolumeMount)>> = BTreeMap::new();
+        for (name, member) in members {
+            for mount in &document.services[name].volumes {
+                if let Some(key) = key_of(mount) {
+                    uses.entry(key).or_default().push((member, mount));
+                }
+            }
+        }
+
+        let mut shared = BTreeMap::new();
+        for (key, uses) in uses {
+            let nodes: usize = uses.iter().map(|(member, _)| member.hosts.len()).sum();
+            let is_written = uses.iter().any(|(_, mount)| !mount.read_only);
+            let is_shared = match key.0 {
+                MountKind::Volume => nodes > 1,
+                // One file that several services mount is their configuration.
+                MountKind::Bind => nodes > 1 && is_written && !Path::new(&key.1).is_file(),
+                MountKind::Tmpfs => false,
+            };
+            if is_shared {
+                let volume = first_contents(&key, &uses)?;
+                shared.insert(key, Arc::new(volume));
+            }
+        }
+        Ok(Self { shared })
+    }
+
+    /// Gives a service's program its settings, with its mounts.
+    pub(super) fn mount(&self, member: &mut Member, document: &Document) -> Result<(), String> {
+        let service = &document.services[&member.name];
+        let mut mounts = Vec::new();
+        for keys in &service.volumes {
+            let mut mount = private_mount(keys);
+            if let Some(volume) = key_of(keys).and_then(|key| self.shared.get(&key)) {
+                mount.source = Source::Shared(volume.clone());
+            }
+            mounts.push(mount);
+        }
+
+        for entry in &service.tmpfs {
+            let target = entry.split(':').next().unwrap_or_default().into();
+            mounts.push(Mount { target, source: Source::Tmpfs, is_read_only: false });
+        }
+        for secret in &service.secrets {
+            let mount = file_mount(secret, &document.secrets, "/run/secrets");
+            mounts.push(mount.map_err(|cause| format!("the secret {cause}"))?);
+        }
+        for config in &service.configs {
+            let mount = file_mount(config, &document.configs, "/");
+            mounts.push(mount.map_err(|cause| format!("the config {cause}"))?);
+        }
+
+        let has_volume = !member.settings.image.config.volumes.is_empty()
+            || mounts.iter().any(|mount| matches!(mount.source, Source::Volume));
+        let shares = mounts.iter().any(|mount| matches!(mount.source, Source::Shared(_)));
+        member.may_initialize &= has_volume && !shares;
+
+        let mut settings = member.settings.clone();
+        settings.mounts = mounts;
+        member.program = member.program.clone().with_settings("a service", |old| *old = settings);
+        Ok(())
+    }
+
+    pub(super) fn gaps(&self) -> Option<String> {
+        let names: Vec<_> = self.shared.values().map(|volume| volume.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            let names = excerpt(names.join(", ").as_bytes());
+            format!("faults of the shared volumes, which keep all that is written: {names}")
+        })
+    }
+}
+
+/// Creates a shared volume. As in Docker, a named one starts with the files of the first image that has any there.
+fn first_contents(
+    key: &VolumeKey,
+    uses: &[(&Member, &VolumeMount)],
+) -> Result<SharedVolume, String> {
+    let create = |(member, mount): &(&Member, &VolumeMount)| {
+        // The host's path must not reach a run.
+        let name = match key {
+            (MountKind::Volume, name) => name.clone(),
+            _ => format!("{} of {}", mount.target, member.name),
+        };
+        SharedVolume::new(name, &member.settings, &private_mount(mount))
+            .map_err(|cause| of_service(&member.name, &cause))
+    };
+
+    let mut volume = create(&uses[0])?;
+    for other in &uses[1..] {
+        if volume.is_empty() {
+            volume = Some(create(other)?).filter(|it| !it.is_empty()).unwrap_or(volume);
+        }
+    }
+    Ok(volume)
+}

@@ -1,0 +1,149 @@
+//! The configuration of an image: that of the OCI image specification, with Docker's health check.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
+
+use crate::text::excerpt;
+
+/// The signals that can stop a program, by their numbers from 1.
+const SIGNALS: [&str; 31] = [
+    "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2",
+    "PIPE", "ALRM", "TERM", "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG",
+    "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO", "PWR", "SYS",
+];
+const FIRST_REAL_TIME_SIGNAL: i32 = 34;
+const MAX_SIGNAL: i32 = 64;
+
+/// Docker's defaults for a health check.
+const DEFAULT_PERIOD: Duration = Duration::from_secs(30);
+const DEFAULT_RETRIES: u32 = 3;
+
+/// The bounds of the simulated time within which a container must become healthy.
+const MIN_HEALTH_LIMIT: Duration = Duration::from_secs(60);
+const MAX_HEALTH_LIMIT: Duration = Duration::from_secs(3_600);
+
+/// Reads a value for which Go writes `null` if it is empty.
+pub(crate) fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
+}
+
+#[derive(Deserialize)]
+pub(super) struct Document {
+    architecture: String,
+    os: String,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) config: Config,
+    pub(super) rootfs: Layers,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Layers {
+    /// The digest of each layer without its compression.
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) diff_ids: Vec<String>,
+}
+
+impl Document {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let document: Self = serde_json::from_slice(bytes).map_err(|error| {
+            format!("its configuration is invalid: {}", excerpt(error.to_string().as_bytes()))
+        })?;
+
+        let platform = format!("{}/{}", document.os, document.architecture);
+        if platform != "linux/amd64" {
+            return Err(wrong_platform(&platform));
+        }
+        Ok(document)
+    }
+}
+
+pub(crate) fn wrong_platform(platforms: &str) -> String {
+    format!(
+        "it is for {}, and only linux/amd64 runs; build or pull it with `--platform linux/amd64`",
+        excerpt(platforms.as_bytes())
+    )
+}
+
+/// The defaults of a container.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Config {
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) user: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) env: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) entrypoint: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) cmd: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) working_dir: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) stop_signal: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) volumes: BTreeMap<String, IgnoredAny>,
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) healthcheck: HealthCheck,
+}
+
+/// A health check. Its times are in nanoseconds, and zero stands for the default.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct HealthCheck {
+    #[serde(deserialize_with = "nullable")]
+    pub(crate) test: Vec<String>,
+    pub(crate) interval: u64,
+    pub(crate) timeout: u64,
+    pub(crate) start_period: u64,
+    pub(crate) retries: u32,
+}
+
+fn or_default_period(nanos: u64) -> Duration {
+    if nanos == 0 { DEFAULT_PERIOD } else { Duration::from_nanos(nanos) }
+}
+
+impl HealthCheck {
+    /// Returns its command, unless it is turned off.
+    pub(crate) fn command(&self) -> Option<Vec<String>> {
+        match self.test.split_first()? {
+            (_, []) => None,
+            (kind, words) if kind == "CMD" => Some(words.to_vec()),
+            (kind, words) if kind == "CMD-SHELL" => {
+                Some([&["/bin/sh".into(), "-c".into()], words].concat())
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the time after which one attempt has failed.
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        or_default_period(self.timeout).min(MAX_HEALTH_LIMIT)
+    }
+
+    /// Returns the time after which Docker would call the container unhealthy, within our bounds.
+    pub(crate) fn limit(&self) -> Duration {
+        let retries = if self.retries == 0 { DEFAULT_RETRIES } else { self.retries };
+        let attempts = or_default_period(self.interval).saturating_mul(retries);
+        let limit = attempts.saturating_add(Duration::from_nanos(self.start_period));
+        limit.clamp(MIN_HEALTH_LIMIT, MAX_HEALTH_LIMIT)
+    }
+}
+
+/// Returns the number of a signal such as `SIGQUIT`, `quit`, `3` or `SIGRTMIN+3`.
+pub(crate) fn signal_number(text: &str) -> Result<i32, String> {
+    let upper = text.trim().to_ascii_uppercase();
+    let name = upper.strip_prefix("SIG").unwrap_or(&upper);
+
+    let named = (1..).zip(SIGNALS).find(|(_, known)| *known == name).map(|(number, _)| number);
+    let real_time = || match name.strip_prefix("RTMIN")? {
+        "" => Some(FIRST_REAL_TIME_SIGNAL),
+        offset => FIRST_REAL_TIME_SIGNAL.checked_add(offset.parse().ok()?),
+    };
+    let number = named.or_else(real_time).or_else(|| name.parse().ok());
+    number
+        .filter(|number| (1..=MAX_SIGNAL).contains(number))
+        .ok_or_else(|| format!("the stop signal {:?} is unknown", excerpt(text.as_bytes())))
+}

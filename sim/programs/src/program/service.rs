@@ -1,0 +1,60 @@
+//! The options that only a service of a compose file has.
+
+use std::{sync::Arc, time::Duration};
+
+use super::Program;
+use crate::supervision::names::NameTable;
+
+impl Program {
+    /// Gives the further nodes of its role programs of their own. They have its tasks.
+    pub(crate) fn with_replicas(mut self, replicas: Vec<Self>) -> Self {
+        self.replicas = replicas;
+        self
+    }
+
+    pub(crate) fn with_host_names(mut self, names: Vec<String>) -> Self {
+        self.host_names = names;
+        self
+    }
+
+    pub(crate) fn with_name_table(mut self, names: &Arc<NameTable>) -> Self {
+        self.recipe.names = names.clone();
+        self
+    }
+
+    /// Adds lines to those of a summary on what is not checked.
+    pub(crate) fn with_gaps(mut self, gaps: Vec<String>) -> Self {
+        self.gaps.extend(gaps);
+        self
+    }
+
+    /// Declares that it only keeps a container alive for its test commands.
+    pub(crate) fn driving(mut self) -> Self {
+        self.is_driver = true;
+        self
+    }
+
+    /// Sets the time between its stop signal and a kill.
+    pub(crate) fn grace_period(mut self, time: Duration) -> Self {
+        self.recipe.grace_period = Some(time);
+        self
+    }
+
+    /// Lets it exit and start again, but checks that it keeps running after the faults, unless its health check shows that.
+    pub(crate) fn restarting(mut self) -> Self {
+        self.must_keep_running = true;
+        self.allows_exit()
+    }
+
+    /// Lets it end for good with code 0, unless its role has requests or tasks.
+    pub(crate) fn may_finish(mut self) -> Self {
+        self.recipe.may_finish = true;
+        self
+    }
+
+    /// Makes it ready only once some node has announced that the set-up is complete.
+    pub(crate) fn awaiting_set_up(mut self) -> Self {
+        self.recipe.awaits_set_up = true;
+        self
+    }
+}

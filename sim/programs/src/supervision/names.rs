@@ -1,0 +1,76 @@
+//! The names and the addresses that a test has chosen for its hosts, and the volumes that they share.
+
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
+
+use harness::{NodeId, guest::Volume};
+
+use crate::image::container::SharedVolume;
+
+pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, u8::try_from(node).expect("a run has at most 100 hosts"))
+}
+
+pub(crate) fn ipv6_of(node: NodeId) -> Ipv6Addr {
+    const UNIQUE_LOCAL_PREFIX: u16 = 0xfd00;
+
+    Ipv6Addr::new(UNIQUE_LOCAL_PREFIX, 0, 0, 0, 0, 0, 0, node as u16)
+}
+
+/// What a test has set for one host.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct HostNames {
+    /// The name that it calls itself, unless that is the node's.
+    pub(crate) hostname: Option<String>,
+    /// The further names by which all hosts reach it.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) address: Option<Ipv4Addr>,
+    /// The further lines of its own `/etc/hosts`.
+    pub(crate) extra_hosts: Vec<(IpAddr, String)>,
+}
+
+/// The settings of the hosts that have any, by the names of their nodes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NameTable(pub(crate) BTreeMap<String, HostNames>);
+
+impl NameTable {
+    /// Returns the IPv4 address of a node, given the names of all.
+    pub(crate) fn address(&self, node: NodeId, hosts: &[String]) -> Ipv4Addr {
+        let own = hosts.get(node as usize - 1).and_then(|name| self.0.get(name)?.address);
+        let is_free = |address: &Ipv4Addr| self.0.values().all(|it| it.address != Some(*address));
+
+        // A fixed address may be another node's default one.
+        let [first, _, third, fourth] = address_of(node).octets();
+        let mut defaults = (0..=u8::MAX).map(|second| Ipv4Addr::new(first, second, third, fourth));
+        own.or_else(|| defaults.find(is_free)).expect("a run has at most 100 hosts")
+    }
+
+    /// Returns the name that a node calls itself.
+    pub(crate) fn hostname<'a>(&'a self, node: &'a str) -> &'a str {
+        self.0.get(node).and_then(|it| it.hostname.as_deref()).unwrap_or(node)
+    }
+
+    /// Iterates over the further names of a node.
+    pub(crate) fn aliases(&self, node: &str) -> impl Iterator<Item = &String> {
+        self.0.get(node).into_iter().flat_map(|it| it.hostname.iter().chain(&it.aliases))
+    }
+}
+
+/// The shared volumes of a run, by their names.
+#[derive(Default)]
+pub(crate) struct SharedVolumes(RefCell<BTreeMap<String, Volume>>);
+
+impl SharedVolumes {
+    /// Returns a volume. The first node to mount it creates it, with the quota of its own disk.
+    pub(crate) fn mount(&self, shared: &SharedVolume, disk: &Volume) -> Volume {
+        let create = || {
+            let volume = disk.scratch();
+            volume.install_base(shared.root.clone(), shared.directory);
+            volume
+        };
+        self.0.borrow_mut().entry(shared.name.clone()).or_insert_with(create).clone()
+    }
+}
