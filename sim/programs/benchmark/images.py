@@ -95,7 +95,9 @@ def compare(name: str, host: list[str], image: list[str], directory: Path, repet
     # The first pair fills the caches.
     pairs = [[measure(command, directory).cpu_seconds for command in (host, image)] for _ in range(repetitions + 1)]
     on_host, in_image = (statistics.median(times) for times in zip(*pairs[1:], strict=True))
-    print(f"{name}: {on_host:.2f} s of CPU from the host, {in_image:.2f} s from the image, ratio {in_image / on_host:.2f}")
+    print(
+        f"{name}: {on_host:.2f} s of CPU from the host, {in_image:.2f} s from the image, ratio {in_image / on_host:.2f}"
+    )
 
 
 def main() -> None:
