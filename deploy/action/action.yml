@@ -38,7 +38,7 @@ runs:
         INPUT_NAME: ${{ inputs.name }}
     - name: Fetch the shards
       if: inputs.merge == 'true'
-      uses: actions/download-artifact@v4
+      uses: actions/download-artifact@v8
       with:
         pattern: ${{ steps.artifacts.outputs.name }}-shard-*
         merge-multiple: true
@@ -58,7 +58,7 @@ runs:
         INPUT_DIRECTORY: ${{ inputs.directory }}
     - name: Keep the reports
       if: always() && steps.simulate.outputs.reports
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ steps.simulate.outputs.artifact }}
         path: ${{ steps.simulate.outputs.reports }}
