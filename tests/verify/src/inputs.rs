@@ -26,7 +26,7 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/programs/src", &["sim/programs/examples", "docs/reference/system-calls.md"]),
     ("sim/programs/tests/main.rs", &["fuzz/corpus/readers"]),
     ("sim/programs/tests/front/races", &["sim/programs/benchmark/races/programs"]),
-    ("sim/tests/all", &["fuzz/corpus", "sim/bugs", "sim/regressions"]),
+    ("sim/tests/all", &["deploy/sweep", "fuzz/corpus", "sim/bugs", "sim/regressions"]),
     ("tests/frozen/common.rs", &["tests/frozen"]),
     ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),
     // It builds this example with each program, for the sake of its features.

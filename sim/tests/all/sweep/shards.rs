@@ -192,7 +192,7 @@ fn manual_recipe_for_gnu_parallel_equals_one_sweep() {
         return std::io::stderr().write_all(message).unwrap();
     }
 
-    let page = documents::read("docs/verification/distributed-sweeps.md");
+    let page = documents::read("docs/verification/schedulers.md");
     let (_, section) = page.split_once("## GNU parallel\n\n```sh\n").unwrap();
     let (recipe, _) = section.split_once("```").unwrap();
     let recipe = recipe.replace("cargo sim", "sim").replace("--seeds 4000", "--seeds 8");
@@ -202,7 +202,7 @@ fn manual_recipe_for_gnu_parallel_equals_one_sweep() {
 
 #[test]
 fn manual_job_for_kubernetes_runs_every_shard_exactly_once() {
-    let manifest = documents::read("docs/verification/sweep-job.yaml");
+    let manifest = documents::read("deploy/sweep/sim-job.yaml");
     let checkout = Checkout::new();
     let completions = manifest.lines().find_map(|line| line.strip_prefix("  completions: "));
     let (_, args) = manifest.split_once("- |\n").unwrap();

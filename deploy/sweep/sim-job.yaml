@@ -1,4 +1,4 @@
-# One sweep in 16 shards. See distributed-sweeps.md.
+# One sweep in 16 shards. See docs/verification/schedulers.md.
 apiVersion: batch/v1
 kind: Job
 metadata:
