@@ -546,6 +546,7 @@ const NOT_RUN: &[&str] = &[
     "cargo fuzz run --sanitizer none resp",
     "cargo install --locked --git URL programs",
     "cargo install --locked --path kv",
+    "cargo install --locked --path sim/programs",
     "cargo install cargo-deb --locked",
     "cargo install cargo-fuzz --locked",
     "cargo verify --fuzz cluster --seconds 600",
