@@ -200,10 +200,8 @@ const LMDB_READ: Bug = Bug {
 fn manual_names_exactly_the_replayed_scenarios() {
     let replayed: BTreeSet<_> = REPLAYED.iter().map(|bug| bug.scenario.to_owned()).collect();
 
-    // The scenarios before this section belong to crates, and run in the step `async-libs`.
-    let page = read("docs/testing/found-bugs.md");
-    let (_, section) = page.split_once("\n## Programs\n").unwrap();
-    let named: BTreeSet<_> = section
+    let page = read("sim/programs/examples/releases/README.md");
+    let named: BTreeSet<_> = page
         .split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter))
         .map(|word| word.trim_end_matches('.').to_owned())
         .filter(|word| word.ends_with(".ron"))
