@@ -10,7 +10,7 @@ use harness::{
 
 use super::{
     jepsen,
-    models::{Context, Counter, Model, Mutex, NO_VERDICT, Recorded, Register},
+    models::{Context, Counter, Model, Mutex, NO_VERDICT, Recorded, Register, Strings},
     native,
     operation::{Operation, line_of},
     options::Options,
@@ -48,6 +48,10 @@ pub(crate) fn check(text: String, options: &Options) -> Result<Report, HistoryEr
 
     let choice = &options.choice;
     match choice.name {
+        WorkloadName::KeyValue if has_append(&text, if is_jepsen { "f" } else { "op" }) => {
+            let model = Strings::new(initial.as_ref(), &mut symbols).map_err(invalid_flag)?;
+            check_with(&model, text, symbols, options)
+        }
         WorkloadName::Register | WorkloadName::KeyValue => {
             let has_keys = choice.name == WorkloadName::KeyValue;
             let absent = if is_jepsen || has_keys { NIL } else { 0 };
@@ -74,6 +78,18 @@ pub(crate) fn check(text: String, options: &Options) -> Result<Report, HistoryEr
         WorkloadName::Bank => check_with(&choice.bank(), text, symbols, options),
         WorkloadName::UniqueIds => check_with(&UniqueIds::default(), text, symbols, options),
     }
+}
+
+/// Returns whether any operation is an append, given the field that names operations.
+fn has_append(text: &str, field: &str) -> bool {
+    const APPEND: &str = "append";
+
+    // Most histories lack the word, and need not be parsed for it.
+    text.as_bytes().windows(APPEND.len()).any(|word| word.eq_ignore_ascii_case(APPEND.as_bytes()))
+        && Records::new(text).map_while(Result::ok).any(|record| {
+            record.fields.get(field).is_named(APPEND)
+                && !record.fields.get("process").is_named("nemesis")
+        })
 }
 
 /// Returns whether the first change that any transaction makes is a write, and not an append.

@@ -84,6 +84,15 @@ impl Symbols {
         Ok(symbol.checked_sub(NIL).map_or(symbol, |index| FIRST_NARROW + index) as u32)
     }
 
+    /// Returns the string that a symbol stands for. It keeps its escapes, with which strings concatenate as they do without.
+    pub(super) fn string(&self, symbol: u64) -> String {
+        let Some(index) = symbol.checked_sub(NIL) else { return symbol.to_string() };
+        let text = &*self.texts[index as usize];
+
+        // One that spells a number has no quotes.
+        text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text).into()
+    }
+
     /// Replaces the numbers in a text by the values that they stand for.
     pub(super) fn restore(&self, mut text: &str) -> String {
         let mut restored = String::new();

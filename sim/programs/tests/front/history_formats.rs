@@ -279,3 +279,52 @@ fn string_without_quotes_fills_its_column() {
     assert_verdict("register", history, 1, "hello there");
     assert_verdict("register", &history.replace("there", "world"), 0, "2 operations");
 }
+
+#[test]
+fn transactions_need_no_function() {
+    let history = |last: &str| {
+        format!(
+            "{{:index 0 :process 1 :type :invoke :value [[:append 7 1] [:append 8 1]]}}
+             {{:index 1 :process 1 :type :ok :value [[:append 7 1] [:append 8 1]]}}
+             {{:index 2 :process 2 :type :invoke :value [[:r 7 nil] [:r 8 nil]]}}
+             {{:index 3 :process 2 :type :ok :value [[:r 7 [1]] [:r 8 {last}]]}}"
+        )
+    };
+    assert_verdict("list-append", &history("[1]"), 0, "2 operations");
+    assert_verdict("list-append", &history("[]"), 1, "FAILED G-single");
+    assert_verdict("register", &history("[1]"), 2, "needs its function in `f`");
+
+    // The examples of Elle's manual lack invocations and processes too.
+    let cycle =
+        "[{:type :ok, :value [[:w :a 1] [:r :b 2]]} {:type :ok, :value [[:w :b 2] [:r :a 1]]}]";
+    assert_verdict("rw-register", cycle, 1, "FAILED G1c");
+}
+
+#[test]
+fn appends_extend_the_string_of_a_key() {
+    assert_verdicts(
+        r#"
+key-value | 0 do get "" :key 1; 0 do append "a" :key 1; 0 do append "b" :key 1; 0 do get "ab" :key 1 | 0 | 4 operations
+key-value | 0 do append [1 "a"]; 0 do append [2 "b"]; 0 do get [1 "a"]; 0 do get [3 nil]      | 0 | 4 operations
+key-value | 0 do append [1 "a"]; 0 do put [1 "b"]; 0 do append [1 "\"c"]; 0 do get [1 "b\"c"] | 0 | 4 operations
+key-value | 0 invoke append [1 "a"]; 1 do append [1 "b"]; 1 do get [1 "b"]; 1 do get [1 "ba"] | 0 | 4 operations
+key-value --initial "x" | 0 do append [1 "a"]; 0 do get [1 "xa"]                              | 0 | 2 operations
+key-value | 0 do append [1 "a"]; 0 do append [1 "b"]; 0 do get [1 "ba"]                       | 1 | returned "ba"
+key-value | 0 do append [1 "a"]; 0 do get [1 "aa"]                                            | 1 | another string
+key-value | 0 do append [1 "a"]; 0 do get [1 "a"]; 0 do get [1 ""]                            | 1 | allows only "a"
+key-value | 0 invoke append [1 "a"]; 0 fail append [1 "a"]; 1 do get [1 "a"]                  | 1 | linearizability
+key-value | 0 do append [1 5]                                                                 | 2 | expected a string
+key-value | 0 do append [1 "a"]; 0 do cas [1 ["a" "b"]]                                       | 2 | only `get` and `put`
+register  | 0 do append "a"                                                                   | 2 | unknown operation
+"#,
+    );
+
+    // In our own format, these strings are numbers too.
+    let digits = |result: &str| {
+        let get = format!(r#""op": "get", "key": 1, "ok": "{result}""#);
+        let append = r#""op": "append", "key": 1, "value": "123456", "ok": null"#;
+        native(&[append, append, &get])
+    };
+    assert_verdict("key-value", &digits("123456123456"), 0, "3 operations");
+    assert_verdict("key-value", &digits("123456"), 1, "linearizability");
+}

@@ -20,9 +20,13 @@ impl<'a> Call<'a> {
         record: &'a Datum<'a>,
         is_success: bool,
     ) -> Result<Self, String> {
+        // Elle's own histories name no function, because every operation is a transaction.
+        let has_transactions =
+            matches!(workload, WorkloadName::Transactions | WorkloadName::RegisterTransactions);
         let function = record
             .get("f")
             .name()
+            .or(has_transactions.then_some("txn"))
             .ok_or("the record needs its function in `f`")?
             .to_ascii_lowercase();
         let value = record.get("value");
@@ -92,6 +96,7 @@ impl<'a> Call<'a> {
         match function {
             "read" | "get" => Ok(Self::new("get", [key]).returning(value)),
             "write" | "put" => Ok(Self::new("put", [key, ("value", value.clone())])),
+            "append" => Ok(Self::new("append", [key, ("value", value.clone())])),
             "cas" => {
                 let [expected, value] = pair(value, "[expected new]")?.clone();
                 Ok(Self::new("cas", [key, ("expected", expected), ("value", value)]))

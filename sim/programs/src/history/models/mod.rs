@@ -7,6 +7,7 @@ mod interface;
 mod lock;
 mod register;
 mod search;
+mod strings;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -16,4 +17,5 @@ pub(super) use self::{
     interface::{Context, Model, NO_VERDICT, Recorded},
     lock::Mutex,
     register::Register,
+    strings::Strings,
 };
