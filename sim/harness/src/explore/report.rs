@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::sweep::SweepResult;
 use crate::{
+    input::scenario::StoryStyle,
     record::tally::{SITE, Tally, Topic},
     util::text,
 };
@@ -29,9 +30,19 @@ const FRAME: usize = 7;
 
 /// Formats every counter of a sweep as a table of at most `width` columns. Rows wrap between names.
 pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
+    table_in_style(swept, missing, width, StoryStyle::Events)
+}
+
+/// Like [`table`], with the faults named as the stories of this style name them.
+pub(crate) fn table_in_style(
+    swept: &SweepResult,
+    missing: &[String],
+    width: usize,
+    style: StoryStyle,
+) -> String {
     let names = ROW_NAMES.iter().map(|name| name.len()).max().unwrap_or(0);
     let text_width = width.saturating_sub(names + FRAME);
-    let counters = |topic| counters(&swept.tally, topic, text_width);
+    let counters = |topic| counters(&swept.tally, topic, text_width, style);
     let wrapped = |line: &str| text::wrapped(line, text_width, 2).trim_end().to_string();
 
     // One text for each of `ROW_NAMES`, in that order.
@@ -99,8 +110,10 @@ fn cpu_s(swept: &SweepResult) -> f64 {
 }
 
 /// Formats a topic's total, followed by each of its counters.
-fn counters(tally: &Tally, topic: Topic, text_width: usize) -> String {
-    let each: Vec<String> = tally.of(topic).map(|(name, n)| format!("{name} {n}")).collect();
+fn counters(tally: &Tally, topic: Topic, text_width: usize, style: StoryStyle) -> String {
+    let counts =
+        if topic == Topic::Fault { tally.titled_faults(style) } else { tally.of(topic).collect() };
+    let each: Vec<String> = counts.iter().map(|(name, n)| format!("{name} {n}")).collect();
     if each.is_empty() {
         EMPTY_ROW.into()
     } else {

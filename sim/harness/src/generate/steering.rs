@@ -7,7 +7,10 @@ use strum::VariantArray as _;
 use crate::{
     input::{
         fault_table::FaultType,
-        scenario::validation::{Validation, invalid, within},
+        scenario::{
+            StoryStyle,
+            validation::{Validation, invalid, within},
+        },
     },
     platform::role_site::RoleSite,
     record::costs::Costs,
@@ -70,7 +73,8 @@ impl Steering {
         let outages = || Outage::VARIANTS.iter().copied().map(FaultType::from);
         for (name, weight) in &self.weights {
             if !outages().any(|fault| fault.is_named(name)) {
-                let known = outages().map(FaultType::name).collect::<Vec<_>>().join(", ");
+                let titles = outages().map(|fault| fault.title(StoryStyle::Causes));
+                let known = titles.collect::<Vec<_>>().join(", ");
                 return invalid(format!(
                     "{name:?} has a weight, but the faults that take one are: {known}"
                 ));

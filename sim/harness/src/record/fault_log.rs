@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-/// The names of the ways in which a node goes down.
-pub(crate) const POWER_FAILURE: &str = "power failure";
-pub(crate) const KILL: &str = "kill";
+use crate::input::fault_table::POWER_FAILURE;
+
+/// The name of a downtime that no crash has caused.
 pub(crate) const EXIT: &str = "exit";
 
 /// The event by which a fault ends.

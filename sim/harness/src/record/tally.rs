@@ -8,7 +8,12 @@ use std::{borrow::Cow, collections::BTreeMap};
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
-use crate::input::{fault::FaultName, fault_table::FaultType, network::MessageCounter};
+use crate::input::{
+    fault::FaultName,
+    fault_table::{FaultType, title_of},
+    network::MessageCounter,
+    scenario::StoryStyle,
+};
 
 /// The prefix of the checks that count the faults at each site of a program. A report shows only their totals.
 pub(crate) const SITE: &str = "site: ";
@@ -120,6 +125,15 @@ impl Tally {
     /// Increments the counter of a coverage event ([`Topic::Event`]).
     pub fn sometimes(&mut self, what: impl Into<&'static str>) {
         self.add(Topic::Event, what.into());
+    }
+
+    /// Returns the counters of faults by their titles, in alphabetical order.
+    pub(crate) fn titled_faults(&self, style: StoryStyle) -> BTreeMap<&str, u64> {
+        let mut faults = BTreeMap::new();
+        for (name, count) in self.of(Topic::Fault) {
+            *faults.entry(title_of(name, style)).or_default() += count;
+        }
+        faults
     }
 
     /// Adds `count` to a counter.

@@ -152,7 +152,7 @@ impl Simulation {
         json["not_checked"] = json!(summary.not_checked);
 
         let table = if invocation.verbose {
-            report::table(&summary.swept, &[], text::width()) + "\n"
+            report::table_in_style(&summary.swept, &[], text::width(), self.story_style()) + "\n"
         } else {
             String::new()
         };

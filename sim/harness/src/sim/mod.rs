@@ -11,6 +11,7 @@ mod fuzz;
 #[cfg(feature = "async")]
 mod hosts;
 mod junit;
+mod known_failures;
 mod policy;
 mod progress;
 mod regressions;

@@ -106,6 +106,8 @@ impl Simulation {
 
     /// Checks that the options are within their limits.
     pub(super) fn validate(&self) -> Result<(), Box<Failure>> {
+        self.warn_of_misspelled_properties();
+
         let min_requests = u32::from(!self.checks.has_role_for(Purpose::Script));
         let Settings { nodes, clients, operations, load_ms, client_timeout_us, .. } =
             &self.settings;
@@ -147,7 +149,8 @@ impl Simulation {
             let known = FaultType::all().filter(|fault| {
                 fault.row().default == ByDefault::On && fault.row().nodes != NodeKinds::OwnJournal
             });
-            let known = Vec::from_iter(known.map(FaultType::name)).join(", ");
+            let known =
+                Vec::from_iter(known.map(|fault| fault.title(self.story_style()))).join(", ");
             return Err(invalid(format!(
                 "there is no fault named {name:?}; the faults are: {known}"
             )));
@@ -220,6 +223,8 @@ impl Simulation {
                 format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),
             ));
         }
+
+        self.warn_of_unseen_properties(swept);
 
         let mut seen = Vec::new();
         let mut is_new = |violation| self.is_new_failure(&mut seen, violation);

@@ -5,7 +5,7 @@ use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Dura
 use super::role::BoxedRole;
 use crate::{
     generate::settings::Settings,
-    input::fault_table::FaultType,
+    input::{fault_table::FaultType, scenario::StoryStyle},
     node::{
         boxed_node::NodeType,
         boxed_spec::SpecType,
@@ -118,6 +118,10 @@ impl Simulation {
                 role.sizes = count..=count;
             }
         }
+    }
+
+    pub(super) fn story_style(&self) -> StoryStyle {
+        self.checks.run_settings().story_style
     }
 
     pub(super) fn disable_fault(&mut self, name: &str) {

@@ -33,8 +33,8 @@ impl<N: Node> Sim<N> {
         self
     }
 
-    /// Makes an outage of programs up to 1,000 times as likely: `"crash"`, `"process crash"`, `"graceful stop"`,
-    /// `"partition"` or `"pause"`. Default: 1.
+    /// Makes an outage of programs up to 1,000 times as likely: `"power failure"` (or `"crash"`), `"kill"` (or
+    /// `"process crash"`), `"graceful stop"`, `"partition"` or `"pause"`. Default: 1.
     pub fn fault_weight(mut self, name: &str, weight: u32) -> Self {
         self.inner.settings.steering.weights.push((name.into(), weight));
         self

@@ -436,8 +436,8 @@ impl Simulation {
         };
         let mut unused: Vec<_> = FaultType::all()
             .filter(|fault| is_expected(*fault) && !is_converted(*fault))
-            .map(FaultType::name)
-            .filter(|name| tally.count(Topic::Fault, name) == 0)
+            .filter(|fault| tally.count(Topic::Fault, fault.name()) == 0)
+            .map(|fault| fault.title(self.story_style()))
             .collect();
 
         let settings = &self.settings;

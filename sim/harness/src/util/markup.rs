@@ -22,3 +22,29 @@ pub(crate) fn escaped(text: &str) -> String {
 pub(crate) fn element(tag: &str, text: &str) -> String {
     format!("<{tag}>{}</{tag}>", escaped(text))
 }
+
+/// Like [`element`], with the text between each pair of backticks as code. If one lacks its partner, they all stay.
+pub(crate) fn element_with_code(tag: &str, text: &str) -> String {
+    if !text.matches('`').count().is_multiple_of(2) {
+        return element(tag, text);
+    }
+
+    let parts = text.split('`').zip([false, true].into_iter().cycle());
+    let content: String = parts
+        .map(|(part, is_code)| if is_code { element("code", part) } else { escaped(part) })
+        .collect();
+    format!("<{tag}>{content}</{tag}>")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backticks_become_code_and_all_text_is_escaped() {
+        let item = |text| element_with_code("li", text);
+        assert_eq!(item("<b> (`<i>`)"), "<li>&lt;b&gt; (<code>&lt;i&gt;</code>)</li>");
+        assert_eq!(item("`a` and `b`"), "<li><code>a</code> and <code>b</code></li>");
+        assert_eq!(item("cannot open `<a>'"), "<li>cannot open `&lt;a&gt;'</li>");
+    }
+}

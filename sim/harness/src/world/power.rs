@@ -2,12 +2,13 @@
 
 use crate::{
     events::{annotation::Annotation, log::Event, trace::StepCause},
-    input::{clock::NodeClock, scenario::Setup as _},
-    interface::system::Effects,
-    record::{
-        fault_log::{Ending, KILL, POWER_FAILURE},
-        tally::Sometimes,
+    input::{
+        clock::NodeClock,
+        fault_table::{KILL, POWER_FAILURE},
+        scenario::Setup as _,
     },
+    interface::system::Effects,
+    record::{fault_log::Ending, tally::Sometimes},
     world::{
         cluster::World,
         host::{CrashPoint, Host},

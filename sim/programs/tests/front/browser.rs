@@ -119,7 +119,7 @@ check = [{ name = "<img src=y> holds", command = ["sh", "-c", "! grep -q pong ||
             "<td>&lt;img src=y&gt; holds</td><td>4</td><td>0</td>",
             "operation \"ping\"",
             "node: log lines",
-            "while a node was down (`tolerates`)",
+            "while a node was down (<code>tolerates</code>)",
         ],
     );
     assert!(!directory.read(path).contains("<img"));

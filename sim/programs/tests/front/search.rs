@@ -110,7 +110,7 @@ client.tool.requests.touch = ["true", "{row}"]"#;
 #[test]
 fn mistake_in_the_steering_is_reported() {
     for (keys, error) in [
-        ("weights.storm = 2", "the faults that take one are: crash"),
+        ("weights.storm = 2", "the faults that take one are: power failure, kill"),
         ("weights.pause = 0", "the weight of pause"),
         ("length = ['2s', '1s']", "the longest length of a fault"),
         ("interval = '1ms'", "the interval of faults"),
@@ -169,6 +169,72 @@ fn known_failure_never_reads_as_a_pass() {
     directory.run("run test.toml --seeds 2").assert_error("a known failure has ended every run");
     directory.run("replay test.toml --seed 0").exits_with(1);
     directory.run("doctor test.toml").exits_with(1);
+}
+
+#[test]
+fn misspelled_known_failure_gets_one_warning() {
+    let text = r#"role = [{ name = "node", reliable = true }]
+workload = { operations.ping = {}, requests = 1, duration = "1s" }
+client.tool.requests.ping = ["true"]
+check = [{ name = "audit holds", command = ["true"] }]
+budget.aimed_runs = 0
+known_failure = [
+    { property = "exit" }, { property = "audit holds" }, { property = "G1c" },
+    { property = "exti" }, { property = "Audit hold" }, { property = "segfault" },
+]"#;
+    let Some(directory) = Directory::with_test(text) else { return };
+
+    let output = directory.run("run test.toml --seeds 1").exits_with(0);
+    let warnings: Vec<_> =
+        output.stderr.lines().filter(|line| line.starts_with("warning")).collect();
+    let expected = [
+        ("exti", r#"did you mean "exit"?"#),
+        ("Audit hold", r#"did you mean "audit holds"?"#),
+        ("segfault", "the name that follows FAILED"),
+    ];
+    assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
+    for (warning, (property, advice)) in warnings.iter().zip(expected) {
+        assert!(warning.contains(&format!("known failure {property:?}")), "{warning}");
+        assert!(warning.ends_with(advice), "{warning}");
+    }
+}
+
+#[test]
+fn titles_of_faults_are_aliases_of_their_names() {
+    let outcome = |faults: &str| {
+        let verdict = sweep(&format!("{IDLE}faults = {{ {faults} }}"), 2)?;
+        Some((verdict["log_hash"].clone(), verdict["faults"].clone()))
+    };
+
+    let Some(by_name) = outcome("without = ['crash', 'storm'], weights.'process crash' = 50")
+    else {
+        return;
+    };
+    assert!(by_name.1["process crash"].is_u64(), "JSON keeps the names: {by_name:?}");
+    let by_title = outcome("without = ['power failure', 'lossy network'], weights.kill = 50");
+    assert_eq!(by_title, Some(by_name));
+}
+
+#[test]
+fn summary_and_page_name_faults_as_stories_do() {
+    let text = format!("{IDLE}faults.without = ['storm', 'stream reset']");
+    let Some(directory) = Directory::with_test(&text) else { return };
+
+    let summary = directory.run("run test.toml --seeds 3 --verbose --html page.html");
+    let summary = summary.exits_with(0).stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (counters, gaps) = summary.split_once("faults never injected").unwrap();
+    assert!(counters.contains("power failure"), "{summary}");
+    assert!(gaps.contains("lossy network"), "{summary}");
+    assert!(gaps.contains("connection reset"), "{summary}");
+
+    let page = directory.read("page.html");
+    let (page, _) = page.split_once("<iframe").unwrap();
+    for text in ["<td>power failure</td>", "<td>kill</td>", "(<code>wipes</code>)"] {
+        assert!(page.contains(text), "the page lacks {text:?}:\n{page}");
+    }
+    for text in ["<td>crash", "process crash", "storm", "`"] {
+        assert!(!page.contains(text), "the page has {text:?}:\n{page}");
+    }
 }
 
 /// Returns a directory in which a C program is compiled as `program`.

@@ -266,8 +266,8 @@ impl PlannedKind {
             }
             Self::FailedFsync(node) => format!("n{node}'s next fsync fails"),
             Self::Corruption(node) => format!("a bit flips in n{node}'s files"),
-            Self::GracefulStop(node) => format!("n{node} is stopped with SIGTERM"),
-            Self::Upgrade(node) => format!("n{node} is stopped with SIGTERM, for an upgrade"),
+            Self::GracefulStop(node) => format!("graceful stop: n{node} gets SIGTERM"),
+            Self::Upgrade(node) => format!("upgrade: n{node} gets SIGTERM"),
             Self::Kill(killed) => format!("kill of {}", nodes(killed)),
             Self::ThreadStalls(node) => format!("threads of n{node} stall at times"),
             Self::ListedStall(node, _) => format!("a stall waits for a thread of n{node}"),

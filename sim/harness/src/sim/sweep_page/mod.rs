@@ -1,6 +1,6 @@
 //! The page of a sweep: its verdict, all that it has checked and reached, and one of its runs.
 //!
-//! It has no script of its own. All text passes through [`element`], which escapes it.
+//! It has no script of its own. All text passes through [`element`] or [`element_with_code`], which escape it.
 
 mod tables;
 
@@ -18,7 +18,7 @@ use crate::{
     runner::Runner,
     story::timeline,
     util::{
-        markup::{element, escaped},
+        markup::{element, element_with_code, escaped},
         text::{count, print_stderr},
     },
     verdict::failure::{self, Failure, invalid},
@@ -70,7 +70,7 @@ impl Simulation {
         body += &element("h2", "Not checked");
         body += &format!(
             "<ul>{}</ul>",
-            String::from_iter(summary.not_checked.iter().map(|gap| element("li", gap)))
+            String::from_iter(summary.not_checked.iter().map(|gap| element_with_code("li", gap)))
         );
 
         if summary.swept.seeds > 0 {
@@ -132,7 +132,7 @@ fn describe_failure(failure: &Failure, page: &Path) -> String {
     });
     format!(
         "<details>{}{}</details>{}",
-        element("summary", &title),
+        element_with_code("summary", &title),
         element("pre", &alone.to_string()),
         link.unwrap_or_default()
     )

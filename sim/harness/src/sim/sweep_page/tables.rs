@@ -31,7 +31,9 @@ fn row<const N: usize>(cells: [&dyn ToString; N], is_alarming: bool) -> Row {
 /// Formats the tables that have rows.
 pub(super) fn all(summary: &Summary, failures: &[&Failure], checks: &Checks) -> String {
     let tally = &summary.swept.tally;
-    let faults = tally.of(Topic::Fault).filter(|(name, _)| *name != FaultType::HotSpot.name());
+    let style = checks.run_settings().story_style;
+    let mut faults = tally.titled_faults(style);
+    faults.remove(FaultType::HotSpot.title(style));
     let known = tally
         .checks()
         .filter_map(|(name, runs)| Some(row([&name.strip_prefix(KNOWN_FAILURE)?, &runs], true)));
@@ -46,7 +48,7 @@ pub(super) fn all(summary: &Summary, failures: &[&Failure], checks: &Checks) -> 
         ),
         table(
             &["Fault", "Injected"],
-            faults.map(|(name, count)| row([&name, &count], false)).collect(),
+            faults.iter().map(|(name, count)| row([name, count], false)).collect(),
         ),
         table(&["Sites", "Reached", "With a fault"], sites(tally, checks)),
     ]

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     events::{annotation::Annotation, log::StoryEvent},
+    input::scenario::StoryStyle,
     input::{
         network::Fate,
         plan::PlannedKind,
@@ -299,7 +300,12 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
     }
 
     fn fault_begins(&mut self, kind: PlannedKind) {
-        let item = self.begin(Kind::Fault, &kind.nodes(), kind.name(), &kind.beginning());
+        let text = kind.beginning();
+        self.add_fault(kind, StoryStyle::Events, &text);
+    }
+
+    fn add_fault(&mut self, kind: PlannedKind, style: StoryStyle, text: &str) {
+        let item = self.begin(Kind::Fault, &kind.nodes(), kind.fault_type().title(style), text);
         if kind.is_instantaneous() {
             self.end(item, State::Ok, "");
         } else {

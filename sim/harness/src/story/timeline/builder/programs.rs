@@ -9,15 +9,20 @@ use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     input::{
         fault::FaultKind,
+        fault_table::{KILL, POWER_FAILURE},
         network::Fate,
         plan::{PlannedKind, SiteEffect},
+        scenario::StoryStyle,
     },
     story::{
         abridge::{COMMAND, COMMAND_RESULT},
         narrator::HasNarrator,
         timeline::item::{Kind, Relevance, Source, State},
     },
-    util::{readable, text::nodes},
+    util::{
+        readable,
+        text::{count, nodes},
+    },
     world::{DISK, FILE},
 };
 
@@ -111,21 +116,26 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             }
             PlannedKind::ConnectionReset { from, to, .. } => {
                 self.resets.extend([(from, to), (to, from)].map(|link| (link, self.now.order)));
-                self.fault_begins(kind);
+                self.add_program_fault(kind);
             }
             PlannedKind::StreamReset(node, peer) => {
                 self.resets.insert((node, peer), self.now.order);
 
                 // The resets of the two ends are one fault to a reader.
-                let reverse = PlannedKind::StreamReset(peer, node).beginning();
+                let reverse = beginning(&PlannedKind::StreamReset(peer, node));
                 let mut simultaneous =
                     self.items.iter().rev().take_while(|item| item.start.at == self.now.at);
                 if !simultaneous.any(|item| item.start.text == reverse) {
-                    self.fault_begins(kind);
+                    self.add_program_fault(kind);
                 }
             }
-            _ => self.fault_begins(kind),
+            _ => self.add_program_fault(kind),
         }
+    }
+
+    fn add_program_fault(&mut self, kind: PlannedKind) {
+        let text = beginning(&kind);
+        self.add_fault(kind, StoryStyle::Causes, &text);
     }
 
     fn crash_begins(&mut self, kind: PlannedKind) {
@@ -215,6 +225,21 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
     }
 }
 
+/// Describes the start of a fault in the words of its title. A program has connections, and no crash of an unstated kind.
+fn beginning(kind: &PlannedKind) -> String {
+    match kind {
+        PlannedKind::StreamReset(node, peer) => {
+            format!("n{node}'s connections to n{peer} are reset")
+        }
+        PlannedKind::Basic(FaultKind::CrashPoint { node, steps, outputs }) => format!(
+            "power failure within a step: n{node} will lose power after {} and {} of the next",
+            count(*steps, "more step"),
+            count(*outputs, "output")
+        ),
+        _ => kind.beginning(),
+    }
+}
+
 fn crash_name(is_kill: bool) -> &'static str {
-    if is_kill { "kill" } else { "power failure" }
+    if is_kill { KILL } else { POWER_FAILURE }
 }
