@@ -148,12 +148,27 @@ pub mod guest {
     pub use crate::node::guest::*;
 }
 
+/// The signals that interrupt a command, for `orrery-sim` and `cargo sim`.
+#[doc(hidden)]
+pub mod interrupt {
+    pub use crate::util::interrupt::{Signal, SignalGuard, catch_signals, received};
+}
+
 /// The check and the report of a recorded history, for the crate `programs`.
 #[doc(hidden)]
 pub mod recorded {
     pub use crate::{
         check::linearizability::{entry::Words, search::Limits},
         story::timeline::history::{Described, Excerpt, excerpt_html, html},
+    };
+}
+
+/// Shards that continue, and the failures of their merge, for `cargo sim`.
+#[doc(hidden)]
+pub mod sharding {
+    pub use crate::explore::{
+        distinct::distinct_failures,
+        shard::run::{ShardEnd, ShardRun},
     };
 }
 

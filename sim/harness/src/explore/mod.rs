@@ -3,10 +3,12 @@
 pub mod aimed;
 pub mod breed;
 pub(crate) mod determinism;
+pub(crate) mod distinct;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 pub mod hunt;
 pub mod novelty;
+pub(crate) mod offsets;
 pub mod report;
 pub mod search;
 pub mod shard;

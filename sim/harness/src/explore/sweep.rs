@@ -19,13 +19,16 @@ use rustix::time::{ClockId, clock_gettime};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use super::determinism::{DETERMINISM, is_nondeterministic};
-use super::{determinism::recheck, novelty::Novelty};
+use super::{determinism::recheck, novelty::Novelty, offsets::Offsets};
 use crate::{
     check::violation::Violation,
     events::log::is_detailed,
     record::tally::Tally,
     run::{Verdict, property::HasProperties},
-    util::panics::describe_panic,
+    util::{
+        interrupt::{self, Signal},
+        panics::describe_panic,
+    },
     world::INVARIANT,
 };
 
@@ -109,7 +112,18 @@ pub fn sweep<S: HasProperties>(
     run: impl Fn(u64, bool) -> Verdict<S> + Sync,
     progress: impl Fn(u64) + Sync,
 ) -> std::io::Result<SweepResult> {
-    abandonable_sweep(config, run, progress, &AtomicBool::new(false), None, Reruns::BySweep)
+    let control = Control {
+        is_abandoned: &AtomicBool::new(false),
+        time_limit: None,
+        reruns: Reruns::BySweep,
+        on_signal: OnSignal::Continue,
+        earlier: &SweepState::default(),
+        on_seed: &|state, _| {
+            progress(state.swept.seeds);
+            Ok(())
+        },
+    };
+    Ok(controlled_sweep(config, &[&run], &control)?.swept)
 }
 
 /// The party that checks whether seeds repeat.
@@ -119,88 +133,179 @@ pub(crate) enum Reruns {
     ByCaller,
 }
 
-/// Like [`sweep`]. Once the caller has reported a hung seed and set `is_abandoned`, no seed starts, and the process goes on.
-/// Nor does any but the first start after `time_limit`.
-pub(crate) fn abandonable_sweep<S: HasProperties>(
+/// What a sweep does after SIGINT or SIGTERM, if the process catches them.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum OnSignal {
+    Continue,
+    /// It starts no seed, and counts those that are running.
+    FinishSeeds,
+    /// It also drops those that are running, because the signal cancels or disturbs their runs.
+    DropSeeds,
+}
+
+/// A sweep that may be unfinished.
+#[derive(Clone, Default)]
+pub(crate) struct SweepState {
+    pub(crate) swept: SweepResult,
+    /// The seeds that have had all their runs.
+    pub(crate) finished: Offsets,
+    /// The signal that has kept it from its end.
+    pub(crate) interrupted_by: Option<Signal>,
+}
+
+/// Runs a seed. The second argument is `keep_text`.
+pub(crate) type SeedRun<'a, S> = &'a (dyn Fn(u64, bool) -> Verdict<S> + Sync);
+/// Receives the state after a seed, and that seed's failure. An error ends the sweep.
+pub(crate) type SeedObserver<'a> =
+    &'a (dyn Fn(&SweepState, Option<&Failed>) -> std::io::Result<()> + Sync);
+
+/// The means to continue, observe and end a sweep.
+pub(crate) struct Control<'a> {
+    /// Once the caller has reported a hung seed and set this, no seed starts, and the process goes on.
+    pub(crate) is_abandoned: &'a AtomicBool,
+    /// No seed but the first starts after this time, of which `earlier` has spent a part.
+    pub(crate) time_limit: Option<Duration>,
+    pub(crate) reruns: Reruns,
+    pub(crate) on_signal: OnSignal,
+    /// The state from which the sweep continues.
+    pub(crate) earlier: &'a SweepState,
+    pub(crate) on_seed: SeedObserver<'a>,
+}
+
+/// Like [`sweep`]. Each seed has all of `runs` in turn. Those after the first count as in [`add_later_pass`].
+pub(crate) fn controlled_sweep<S: HasProperties>(
     config: &Sweep,
-    run: impl Fn(u64, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(u64) + Sync,
-    is_abandoned: &AtomicBool,
-    time_limit: Option<Duration>,
-    reruns: Reruns,
-) -> std::io::Result<SweepResult> {
+    runs: &[SeedRun<'_, S>],
+    control: &Control<'_>,
+) -> std::io::Result<SweepState> {
     if let Some(dir) = &config.logs {
         std::fs::create_dir_all(dir)?;
     }
 
-    let started = Instant::now();
-    let next = AtomicU64::new(0);
-    let stop = AtomicBool::new(false);
-    let total = Mutex::new(SweepResult::default());
-    let failure: Mutex<Option<std::io::Error>> = Mutex::new(None);
-    let watchdog = Watchdog::default();
+    let earlier = control.earlier;
+    let sweeper = Sweeper {
+        config,
+        runs,
+        control,
+        started: Instant::now(),
+        next: AtomicU64::new(earlier.finished.first_missing()),
+        stop: AtomicBool::new(config.stop_at_first && !earlier.swept.failed.is_empty()),
+        state: Mutex::new(earlier.clone()),
+        watchdog: Watchdog::default(),
+    };
 
     std::thread::scope(|scope| {
-        let watcher = scope.spawn(|| watchdog.watch(is_abandoned));
-
-        // Each worker takes the next seed, until there is none or something stops the sweep.
-        let mut workers = Vec::new();
-        for _ in 0..config.jobs.max(1) {
-            workers.push(scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
-                    let offset = next.fetch_add(1, Ordering::Relaxed);
-                    let is_late =
-                        offset > 0 && time_limit.is_some_and(|limit| started.elapsed() >= limit);
-                    if offset >= config.seeds || is_late {
-                        return;
-                    }
-
-                    let seed = config.from.wrapping_add(offset);
-                    // Use a fresh thread, so that a run cannot depend on the runs before it.
-                    watchdog.begin(seed);
-                    let fresh = std::thread::scope(|s| {
-                        s.spawn(|| run_seed(config, seed, &run, reruns)).join()
-                    });
-                    watchdog.end(seed);
-
-                    let (summary, cpu) = match fresh {
-                        Ok(Ok(finished)) => finished,
-                        Ok(Err(error)) => {
-                            *failure.lock().expect("lock is not poisoned") = Some(error);
-                            stop.store(true, Ordering::Relaxed);
-                            return;
-                        }
-                        // The panic happened outside the run, for example while dropping its verdict.
-                        Err(panic) => (RunSummary::of(panicked::<S>(&*panic)), Duration::ZERO),
-                    };
-
-                    if summary.violation.is_some() && config.stop_at_first {
-                        stop.store(true, Ordering::Relaxed);
-                    }
-
-                    let mut total = total.lock().expect("lock is not poisoned");
-                    add(&mut total, seed, summary, cpu);
-                    progress(total.seeds);
-                }
-            }));
-        }
+        let watcher = scope.spawn(|| sweeper.watchdog.watch(control.is_abandoned));
+        let work = || sweeper.work().inspect_err(|_| sweeper.stop.store(true, Ordering::Relaxed));
+        let workers: Vec<_> = (0..config.jobs.max(1)).map(|_| scope.spawn(work)).collect();
 
         // Stop the watchdog before passing on a worker's panic, or the scope would wait for it forever.
         let ended: Vec<_> = workers.into_iter().map(ScopedJoinHandle::join).collect();
-        watchdog.is_finished.store(true, Ordering::Relaxed);
+        sweeper.watchdog.is_finished.store(true, Ordering::Relaxed);
         watcher.thread().unpark();
-        if let Some(panic) = ended.into_iter().find_map(Result::err) {
-            resume_unwind(panic);
-        }
-    });
+        ended.into_iter().try_for_each(|end| end.unwrap_or_else(|panic| resume_unwind(panic)))
+    })?;
 
-    if let Some(error) = failure.into_inner().expect("lock is not poisoned") {
-        return Err(error);
+    let wall = sweeper.elapsed();
+    let mut state = sweeper.state.into_inner().expect("lock is not poisoned");
+    state.swept.failed.sort_by_key(|failed| failed.seed);
+    state.swept.wall = wall;
+    Ok(state)
+}
+
+/// All that the workers of a sweep share.
+struct Sweeper<'a, S: HasProperties> {
+    config: &'a Sweep,
+    runs: &'a [SeedRun<'a, S>],
+    control: &'a Control<'a>,
+    started: Instant,
+    /// The offset of the next seed.
+    next: AtomicU64,
+    stop: AtomicBool,
+    state: Mutex<SweepState>,
+    watchdog: Watchdog,
+}
+
+impl<S: HasProperties> Sweeper<'_, S> {
+    fn elapsed(&self) -> Duration {
+        self.control.earlier.swept.wall + self.started.elapsed()
     }
-    let mut result = total.into_inner().expect("lock is not poisoned");
-    result.failed.sort_by_key(|failed| failed.seed);
-    result.wall = started.elapsed();
-    Ok(result)
+
+    /// Takes the next seed, until there is none or something stops the sweep.
+    fn work(&self) -> std::io::Result<()> {
+        let Control { is_abandoned, time_limit, on_signal, earlier, .. } = *self.control;
+
+        while !self.stop.load(Ordering::Relaxed) && !is_abandoned.load(Ordering::Relaxed) {
+            let offset = self.next.fetch_add(1, Ordering::Relaxed);
+            let is_late = offset > 0 && time_limit.is_some_and(|limit| self.elapsed() >= limit);
+            if offset >= self.config.seeds || is_late {
+                break;
+            }
+            if earlier.finished.contains(offset) {
+                continue;
+            }
+            if on_signal != OnSignal::Continue && self.record_signal() {
+                break;
+            }
+
+            let seed = self.config.from.wrapping_add(offset);
+            self.watchdog.begin(seed);
+            let results: std::io::Result<Vec<_>> =
+                self.runs.iter().map(|run| self.run_on_fresh_thread(seed, run)).collect();
+            self.watchdog.end(seed);
+
+            if on_signal == OnSignal::DropSeeds && self.record_signal() {
+                break;
+            }
+            self.add(offset, seed, results?)?;
+        }
+        Ok(())
+    }
+
+    /// Marks the sweep as interrupted if a signal has arrived, and returns whether one has.
+    fn record_signal(&self) -> bool {
+        let Some(signal) = interrupt::received() else { return false };
+        self.state.lock().expect("lock is not poisoned").interrupted_by = Some(signal);
+        true
+    }
+
+    /// On a fresh thread, a run cannot depend on the runs before it.
+    fn run_on_fresh_thread(
+        &self,
+        seed: u64,
+        run: SeedRun<'_, S>,
+    ) -> std::io::Result<(RunSummary, Duration)> {
+        let job = || run_seed(self.config, seed, run, self.control.reruns);
+        let joined = std::thread::scope(|scope| scope.spawn(job).join());
+
+        // Such a panic has happened outside the run, for example while dropping its verdict.
+        joined.unwrap_or_else(|panic| Ok((RunSummary::of(panicked::<S>(&*panic)), Duration::ZERO)))
+    }
+
+    /// Adds the results of a seed's runs, with their CPU times, to the state.
+    fn add(
+        &self,
+        offset: u64,
+        seed: u64,
+        mut results: Vec<(RunSummary, Duration)>,
+    ) -> std::io::Result<()> {
+        let violation = results.iter_mut().find_map(|(summary, _)| summary.violation.take());
+        let failed = violation.map(|violation| Failed { seed, violation });
+        if failed.is_some() && self.config.stop_at_first {
+            self.stop.store(true, Ordering::Relaxed);
+        }
+
+        let mut state = self.state.lock().expect("lock is not poisoned");
+        add_seed(&mut state.swept, seed, &results[0].0);
+        for (summary, cpu) in &results {
+            add_totals(&mut state.swept, seed, summary, *cpu);
+        }
+        state.swept.failed.extend(failed.clone());
+        state.swept.wall = self.elapsed();
+        state.finished.insert(offset);
+
+        (self.control.on_seed)(&state, failed.as_ref())
+    }
 }
 
 /// A seed normally takes a few seconds. One that runs this long is reported as slow.
@@ -303,15 +408,19 @@ fn run_seed<S: HasProperties>(
     Ok((summary, cpu))
 }
 
-/// Adds a run to the result of its sweep.
-fn add(total: &mut SweepResult, seed: u64, summary: RunSummary, cpu: Duration) {
-    total.seeds += 1;
+/// Adds any run of a seed to the sums of its sweep.
+fn add_totals(total: &mut SweepResult, seed: u64, summary: &RunSummary, cpu: Duration) {
     total.events += summary.events;
     // Addition makes the hash independent of the order in which seeds finish.
     total.hash = total.hash.wrapping_add(xxh3_64_with_seed(&summary.hash.to_le_bytes(), seed));
     total.simulated_us += summary.simulated_us;
     total.cpu += cpu;
     total.tally.merge(&summary.tally);
+}
+
+/// Counts a seed, and adds what a sweep takes only from its first run.
+fn add_seed(total: &mut SweepResult, seed: u64, summary: &RunSummary) {
+    total.seeds += 1;
     total.novelty.add(seed, &summary.tally);
 
     if let Some(took) = summary.converged_us {
@@ -322,10 +431,21 @@ fn add(total: &mut SweepResult, seed: u64, summary: RunSummary, cpu: Duration) {
             total.slowest = Some((seed, took));
         }
     }
+}
 
-    if let Some(violation) = summary.violation {
-        total.failed.push(Failed { seed, violation });
-    }
+/// Adds the result of another pass over the same seeds.
+pub(crate) fn add_later_pass(swept: &mut SweepResult, later: SweepResult) {
+    // The sort is stable, so a seed that fails in both passes keeps the failure of its first.
+    swept.failed.extend(later.failed);
+    swept.failed.sort_by_key(|failed| failed.seed);
+    swept.failed.dedup_by_key(|failed| failed.seed);
+
+    swept.tally.merge(&later.tally);
+    swept.hash = swept.hash.wrapping_add(later.hash);
+    swept.events += later.events;
+    swept.simulated_us += later.simulated_us;
+    swept.cpu += later.cpu;
+    swept.wall += later.wall;
 }
 
 released_names!(sweep);

@@ -5,7 +5,10 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::{platform::prefix_cache::PrefixCache, util::text::print_stderr};
+use crate::{
+    platform::prefix_cache::PrefixCache,
+    util::{interrupt, text::print_stderr},
+};
 
 /// The number of families that have a cache. The last seeds of one overlap the first of the next.
 const MAX_FAMILIES: usize = 2;
@@ -42,7 +45,8 @@ impl Caches {
         let mut state = self.state();
         state.is_off = true;
 
-        if !std::mem::take(&mut state.by_boot_seed).is_empty() {
+        // A run that a signal has cancelled differs too, which is no news.
+        if !std::mem::take(&mut state.by_boot_seed).is_empty() && interrupt::received().is_none() {
             print_stderr(
                 "The prefix cache is turned off, because a run differs from its cold start.",
             );

@@ -7,7 +7,10 @@ mod isolation;
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use self::{caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated};
@@ -38,7 +41,7 @@ use crate::{
         role_site::RoleSite,
     },
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
-    util::{names::with_node_names, panics::quiet_this_thread},
+    util::{interrupt, names::with_node_names, panics::quiet_this_thread},
     verdict::{
         escapes::NOT_CHECKED,
         explanations,
@@ -71,6 +74,8 @@ pub(crate) struct Runner {
     pub(crate) caches: Caches,
     /// The report of a sweep's first run, for its page.
     pub(crate) sample_report: OnceLock<String>,
+    /// Whether SIGINT or SIGTERM cancels its runs.
+    is_cancellable: AtomicBool,
 }
 
 impl Runner {
@@ -83,7 +88,20 @@ impl Runner {
             failed_runs: Mutex::default(),
             caches: Caches::default(),
             sample_report: OnceLock::new(),
+            is_cancellable: AtomicBool::new(false),
         }
+    }
+
+    /// Calls `job`, whose runs fail at once after SIGINT or SIGTERM. Their verdicts then mean nothing.
+    pub(crate) fn cancellable<R>(&self, job: impl FnOnce() -> R) -> R {
+        let before = self.is_cancellable.swap(true, Ordering::Relaxed);
+        let result = job();
+        self.is_cancellable.store(before, Ordering::Relaxed);
+        result
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.is_cancellable.load(Ordering::Relaxed) && interrupt::received().is_some()
     }
 
     /// Runs `job`. If one of its steps does not return, returns that failure instead.
@@ -186,6 +204,11 @@ impl Runner {
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn attempt(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
+        let cancelled = || Verdict { violation: Some(cancellation()), ..Verdict::default() };
+        if self.is_cancelled() {
+            return cancelled();
+        }
+
         let known_loops = plan.cluster.wait_loops.lines().len();
         let progress = Progress::new(keep_text, self.fatal_step.clone(), self.skips_destructors);
         progress.attach();
@@ -209,11 +232,15 @@ impl Runner {
         let origin = Arc::new(Origin { plan, seed });
         let _registration = self.watchdog.watch(progress.clone(), origin.clone());
         let cpu_before = settings.is_costly.then(thread_cpu);
-        let mut verdict = caught(|| run_limited(&origin.plan, keep_text));
+        let mut verdict = caught(|| run_limited(&origin.plan, keep_text, self));
         if let Some(before) = cpu_before {
             origin.plan.cluster.checks.cpu_time.add_run(thread_cpu() - before);
         }
 
+        // A scheduler sends its signal to the programs too, so even a run that has reached its end may be disturbed.
+        if self.is_cancelled() {
+            return cancelled();
+        }
         if origin.plan.cluster.wait_loops.lines().len() > known_loops {
             return verdict;
         }
@@ -347,6 +374,11 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
 }
 
+/// Returns the violation of a cancelled run. Nothing saves or shrinks one of this property.
+pub(crate) fn cancellation() -> Violation {
+    Violation::new(CONFIGURATION, "the run was interrupted")
+}
+
 /// Adds the cycle of dependencies to the story of a run, if its workload has found one.
 #[cfg_attr(feature = "lazy-engine", inline)]
 fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
@@ -374,7 +406,7 @@ fn omit_late_messages(events: &mut StoryEvents<Adapter>) {
 
 /// Runs a plan, and fails it if its traffic or its pending events exceed their limits.
 #[cfg_attr(feature = "lazy-engine", inline)]
-fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
+fn run_limited(plan: &Plan, keep_text: bool, runner: &Runner) -> Verdict<Adapter> {
     let checks = &plan.cluster.checks;
     let nodes = u64::from(plan.cluster.nodes);
     let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
@@ -397,6 +429,11 @@ fn run_limited(plan: &Plan, keep_text: bool) -> Verdict<Adapter> {
     let mut second = 0;
     while let Some(at) = run.next_at() {
         if checks.exports.as_ref().is_some_and(|exports| exports.stops_before(at)) {
+            break;
+        }
+
+        if runner.is_cancelled() {
+            run.fail(cancellation());
             break;
         }
 

@@ -1,6 +1,10 @@
 //! The arguments of the command line. `orrery-sim` embeds those of each command in its own.
 
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{
+    ffi::OsString,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
 
@@ -11,7 +15,7 @@ use crate::{
 
 /// Simulates the system under faults, and checks it. Without a command, runs a sweep.
 ///
-/// Exits with 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+/// Exits with 0 if the checks pass, 1 if one fails, 2 on invalid usage, and 130 or 143 if SIGINT or SIGTERM ends it first.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -40,7 +44,7 @@ pub enum Command {
     Replay(ReplayArgs),
     /// Minimize a failing seed or scenario file.
     Shrink(Source),
-    /// Combine the results of all shards of a sweep into one verdict.
+    /// Combine the results of all shards of a sweep into one verdict, and shrink each distinct failure.
     Merge {
         /// The files that the shards wrote.
         #[arg(required = true)]
@@ -92,7 +96,7 @@ pub struct ReplayArgs {
 #[derive(Args)]
 pub struct SweepArgs {
     /// Start no seed after this much real time, such as 90s or 10m [default: as the program sets it].
-    #[arg(long, value_parser = time_limit, conflicts_with = "shard")]
+    #[arg(long, value_parser = time_limit)]
     pub(super) time: Option<Duration>,
     /// Number of seeds [default: as the program sets it].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
@@ -109,6 +113,9 @@ pub struct SweepArgs {
     /// Write the shard's result to this file, for `merge`.
     #[arg(long, value_name = "FILE", requires = "shard")]
     pub(super) out: Option<PathBuf>,
+    /// Save the shard's progress in its file as it goes, and continue from that file if it exists.
+    #[arg(long, requires = "shard")]
+    pub(super) resume: bool,
     /// Also write the verdict to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     pub(super) junit: Option<PathBuf>,
@@ -138,23 +145,39 @@ pub struct Invocation {
     pub keep_going: bool,
     /// Whether to print every counter.
     pub verbose: bool,
+    /// The words that run it again, from which the command that continues it is made. By default, those of the process.
+    pub words: Vec<OsString>,
+    pub(super) began: SystemTime,
 }
 
 impl Invocation {
     /// Creates the invocation of a command, without flags.
     pub fn new(command: Command) -> Self {
-        Self { command, json: false, keep_going: false, verbose: false }
+        let words = std::env::args_os().collect();
+        Self {
+            command,
+            json: false,
+            keep_going: false,
+            verbose: false,
+            words,
+            began: SystemTime::now(),
+        }
     }
 
     /// Parses arguments, of which the first is the program's name. Exits with 2 on invalid usage.
     pub(super) fn parse(arguments: Vec<OsString>) -> Self {
         let Cli { command, sweep, json, keep_going, verbose } = Cli::parse_from(arguments);
-        Self { command: command.unwrap_or(Command::Sweep(sweep)), json, keep_going, verbose }
+        Self { json, keep_going, verbose, ..Self::new(command.unwrap_or(Command::Sweep(sweep))) }
     }
 
     /// Returns the arguments of the sweep, if the command is one.
     pub(super) fn sweep(&self) -> Option<&SweepArgs> {
         if let Command::Sweep(args) = &self.command { Some(args) } else { None }
+    }
+
+    /// Returns whether the command has results to save if a signal interrupts it.
+    pub(super) fn catches_signals(&self) -> bool {
+        matches!(self.command, Command::Sweep(_) | Command::Shrink(_) | Command::Merge { .. })
     }
 
     /// Returns whether the command generates no run, because it reads one from a file.

@@ -1,12 +1,13 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
-use std::{path::PathBuf, process::ExitCode, time::Instant};
+use std::{process::ExitCode, time::Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     arguments::{Command, Invocation, Source, SweepArgs},
-    costs, junit,
+    costs,
+    outcome::{Interruption, Outcome, with_flags},
     progress::Progress,
     regressions::Regressions,
     rehearsal::diagnosis,
@@ -18,14 +19,17 @@ use super::{
 use crate::{
     explore::{
         report,
-        shard::{self, Identity},
-        sweep::{Sweep, SweepResult},
+        shard::run::ShardRun,
+        sweep::{Sweep, SweepResult, SweepState},
     },
-    node::{checks::CONFIGURATION, scenario::Plan},
+    node::scenario::Plan,
     platform::prefix_cache::CacheScope,
     record::live_status::LiveStatus,
     runner::Runner,
-    util::text,
+    util::{
+        interrupt::{self, Signal},
+        text,
+    },
     verdict::failure::{self, Failure, invalid},
 };
 
@@ -36,7 +40,8 @@ impl Simulation {
         self.output.is_command_line = true;
         self.output.prints_progress = !invocation.json;
         self.checks.has_full_story = invocation.verbose && invocation.replay().is_some();
-        self.keeps_going |= invocation.keep_going;
+        self.keeps_going |=
+            invocation.keep_going || matches!(invocation.command, Command::Merge { .. });
         if let Some(SweepArgs { time, shard, .. }) = invocation.sweep() {
             self.time_limit = time.or(self.time_limit).filter(|_| shard.is_none());
         }
@@ -45,49 +50,38 @@ impl Simulation {
             self.checks.known_failures.clear();
         }
 
+        // A test that calls the command line has a thread of its own, and must leave the signals to its runner.
+        let is_program = std::thread::current().name() == Some("main");
+        let _signals = (is_program && invocation.catches_signals()).then(interrupt::catch_signals);
+
         let is_json = invocation.json;
         let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
-        let mut result =
+        let result =
             self.prepare_page(&invocation).and_then(|()| self.prepare_and_execute(invocation));
+        let mut outcome = result.unwrap_or_else(Outcome::Failed);
 
         if let Some(path) = junit {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
-            let verdict =
-                result.as_ref().map(|printed| printed.text.as_str()).map_err(|failure| &**failure);
-            result =
-                failure::write(&path, &junit::report(&name, verdict, began.elapsed())).and(result);
-        }
-
-        let mut printed = match result {
-            Ok(printed) => printed,
-            Err(failure) if failure.violation.property == CONFIGURATION => {
-                text::print_stderr(&format!("error: {}", failure.violation.what));
-                return ExitCode::from(2);
+            if let Err(error) = failure::write(&path, &outcome.junit(&name, began.elapsed())) {
+                outcome = Outcome::Failed(error);
             }
-            Err(failure) => {
-                Printed { text: failure.to_string(), json: failure_json(&failure), passed: false }
-            }
-        };
-
-        if let Some(page) = self.sweep_page.as_ref().filter(|page| page.exists()) {
-            // The command that replays a failure stays the last line.
-            let end = printed.text.rfind("\nreplay    ").unwrap_or(printed.text.len());
-            printed.text.insert_str(end, &format!("\nsweep     {}", page.display()));
-            printed.json["sweep_report"] = json!(page.to_string_lossy());
         }
-
-        let output = if is_json { format!("{:#}", printed.json) } else { printed.text };
-        match text::print(&output) {
-            Ok(()) => ExitCode::from(u8::from(!printed.passed)),
-            Err(_) => ExitCode::from(2),
-        }
+        self.print(outcome, is_json)
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn prepare_and_execute(&self, invocation: Invocation) -> Result<Printed, Box<Failure>> {
+    fn prepare_and_execute(&self, invocation: Invocation) -> Result<Outcome, Box<Failure>> {
         self.validate()?;
         invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
+
+        // A shard that is finished, or whose file is refused, needs no rehearsal.
+        if let Some(args) = invocation.sweep()
+            && let Some(shard) = self.open_shard(args)?
+            && let Some(ended) = shard.finished()
+        {
+            return Ok(self.shard_outcome(&shard, ended, &invocation));
+        }
 
         let is_displayed = self.output.prints_progress && self.checks.run_settings().is_costly;
         let mut sim = self.clone();
@@ -96,6 +90,13 @@ impl Simulation {
 
         let rehearsed =
             if invocation.reads_scenario() { Ok(sim) } else { sim.policy().rehearsed() };
+        if let Some(signal) = interrupt::received() {
+            let interruption = Interruption::at_start(signal, &invocation.words);
+            return self.guard(move |sim, runner| {
+                Ok(sim.report_interruption(runner, interruption.clone()))
+            });
+        }
+
         let mut prepared = match rehearsed {
             // The calls, the log or the core of a program that does not start show why.
             Err(_)
@@ -115,11 +116,14 @@ impl Simulation {
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn execute(&self, runner: &Runner, invocation: &Invocation) -> Result<Printed, Box<Failure>> {
-        let summary = match &invocation.command {
-            Command::Sweep(args) => self.sweep_command(runner, args, invocation.json)?,
+    fn execute(&self, runner: &Runner, invocation: &Invocation) -> Result<Outcome, Box<Failure>> {
+        match &invocation.command {
+            Command::Sweep(args) => match self.open_shard(args)? {
+                Some(shard) => self.shard_command(runner, &shard, invocation),
+                None => self.sweep_command(runner, args, invocation),
+            },
             Command::Replay(args) => {
-                return self.replay_command(runner, &self.load(runner, &args.source)?, args);
+                Ok(self.replay_command(runner, &self.load(runner, &args.source)?, args).into())
             }
             Command::Doctor => {
                 let summary = self.examine(runner)?;
@@ -128,77 +132,51 @@ impl Simulation {
 
                 let usage = self.checks.cpu_time.usage();
                 json["costs"] = costs::json(&usage);
-                return Ok(Printed {
-                    text: diagnosis(&summary, self.settings.steering.recovery_ms, &usage),
-                    json,
-                    passed: true,
-                });
+                let text = diagnosis(&summary, self.settings.steering.recovery_ms, &usage);
+                Ok(Outcome::Printed(Printed { text, json, passed: true }))
             }
-            Command::Shrink(source) => {
-                let scenario = self.load(runner, source)?;
-                // The first run fills the cache, so it is a cold start. The replay of the result checks that runs repeat.
-                let violation = match runner.run_cached(&scenario, None, CacheScope::EntireRun) {
-                    Some(verdict) => verdict.violation,
-                    None => runner.run_repeatably(&scenario)?.violation,
-                };
-                let violation = violation
-                    .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
-                return Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()));
-            }
-            Command::Merge { files } => self.merge_command(runner, files)?,
-        };
-
-        let mut json = report::json(&summary.swept, &[], "all properties held");
-        json["not_checked"] = json!(summary.not_checked);
-
-        let table = if invocation.verbose {
-            report::table_in_style(&summary.swept, &[], text::width(), self.story_style()) + "\n"
-        } else {
-            String::new()
-        };
-        Ok(Printed { text: format!("{table}{summary}"), json, passed: true })
+            Command::Shrink(source) => self.shrink_command(runner, source, invocation),
+            Command::Merge { files } => self.merge_command(runner, files, invocation),
+        }
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn merge_command(&self, runner: &Runner, files: &[PathBuf]) -> Result<Summary, Box<Failure>> {
-        let merged = shard::merge(files).map_err(invalid)?;
-
-        // This program reruns the seeds that have failed in the shards, so it must be the same test as theirs.
-        let theirs = &merged.identity;
-        let ours = self.identity();
-        if *theirs != ours {
-            let setting = ours
-                .settings
-                .keys()
-                .find(|name| theirs.settings.get(*name) != ours.settings.get(*name));
-            let difference = setting.map_or("build", String::as_str);
-            return Err(invalid(format!(
-                "{} and this program differ in their {difference}",
-                files[0].display()
-            )));
+    fn shrink_command(
+        &self,
+        runner: &Runner,
+        source: &Source,
+        invocation: &Invocation,
+    ) -> Result<Outcome, Box<Failure>> {
+        let first_run = runner.cancellable(|| -> Result<_, Box<Failure>> {
+            let scenario = self.load(runner, source)?;
+            // The first run fills the cache, so it is a cold start. The replay of the result checks that runs repeat.
+            let violation = match runner.run_cached(&scenario, None, CacheScope::EntireRun) {
+                Some(verdict) => verdict.violation,
+                None => runner.run_repeatably(&scenario)?.violation,
+            };
+            Ok((scenario, violation))
+        });
+        if let Some(signal) = interrupt::received() {
+            return Ok(
+                self.report_interruption(runner, Interruption::at_start(signal, &invocation.words))
+            );
         }
 
-        self.conclude(runner, merged.swept, &self.regressions_with_page(runner)?)
+        let (scenario, violation) = first_run?;
+        let violation = violation
+            .ok_or_else(|| invalid("the scenario passes, so there is nothing to shrink"))?;
+        Err(self.minimize(runner, &scenario, &violation, &self.output.scratch()))
     }
 
-    /// Returns what the shards of a sweep must have in common.
-    fn identity(&self) -> Identity {
-        let node_types: Vec<_> = self.checks.roles.iter().map(|role| role.node_type.name).collect();
-        let options = [
-            ("node", node_types.join(", ")),
-            ("flags", format!("{:?}", self.checks.flags)),
-            ("workload", format!("{:?}", self.settings)),
-            ("aimed runs", format!("{:?}", self.aimed_runs)),
-            ("checks", self.checks.identity()),
-        ];
-        let options = options.map(|(name, value)| (name.to_string(), value));
-
-        let fingerprints = self.checks.fingerprints().into_iter();
-        let programs = fingerprints.map(|(role, hash)| (format!("program of {role}"), hash));
-
-        Identity {
-            build: shard::build_id(),
-            settings: options.into_iter().chain(programs).collect(),
+    /// Returns all seeds of a sweep, of which a shard runs a part.
+    pub(super) fn entire_sweep(&self, args: &SweepArgs) -> Sweep {
+        Sweep {
+            from: args.from,
+            seeds: args.seeds.unwrap_or(self.seeds),
+            jobs: args.jobs.map_or_else(Self::cores, usize::from),
+            // A shard goes on after a failure, so that the merged counts are complete.
+            stop_at_first: args.shard.is_none() && !self.keeps_going,
+            logs: None,
         }
     }
 
@@ -207,71 +185,126 @@ impl Simulation {
         &self,
         runner: &Runner,
         args: &SweepArgs,
-        is_quiet: bool,
-    ) -> Result<Summary, Box<Failure>> {
-        let seeds = args.seeds.unwrap_or(self.seeds);
-        let jobs = args.jobs.map_or_else(Self::cores, usize::from);
-        // A shard runs all of its seeds, so that the merged counts are complete.
-        let all = Sweep {
-            from: args.from,
-            seeds,
-            jobs,
-            stop_at_first: args.shard.is_none() && !self.keeps_going,
-            logs: None,
-        };
-        let sweep = args.shard.map_or_else(|| all.clone(), |shard| shard.of(&all));
+        invocation: &Invocation,
+    ) -> Result<Outcome, Box<Failure>> {
+        let regressions = self.regressions_with_page(runner)?;
+        let state = self.sweep_with_progress(runner, &self.entire_sweep(args), None)?;
 
-        // A file that cannot be written is reported before the sweep has spent its time.
-        if let Some(out) = &args.out {
-            shard::prepare(out).map_err(invalid)?;
+        let has_failure = !regressions.failures.is_empty() || !state.swept.failed.is_empty();
+        if let Some(signal) = state.interrupted_by.filter(|_| !has_failure) {
+            let interruption =
+                self.interrupted_sweep(signal, state, &regressions, args, invocation);
+            return Ok(self.report_interruption(runner, interruption));
         }
-        let regressions = if args.shard.is_none() {
-            self.regressions_with_page(runner)?
-        } else {
-            Regressions::default()
-        };
 
-        let steps = self.time_limit.is_none().then(|| self.policy().passes() * sweep.seeds);
-        let progress = if is_quiet {
-            Progress::hidden()
-        } else {
-            Progress::new(steps, self.describe_progress(&sweep, 0, false), true)
-        };
-        let swept = self.policy().sweep(runner, &sweep, &progress)?;
-        drop(progress);
-
-        if let Some((shard, out)) = args.shard.zip(args.out.as_ref()) {
-            shard::write(out, shard, &all, &self.identity(), &swept).map_err(invalid)?;
-            // `merge` replays the regressions, shrinks the failure, and checks the coverage.
-            return match swept.failed.first() {
-                Some(failed) => Err(Failure::new(
-                    failed.violation.property,
-                    format!("seed {}: {}", failed.seed, failed.violation.what),
-                )),
-                None => Ok(self.summary(&regressions, swept)),
-            };
-        }
-        self.conclude(runner, swept, &regressions)
+        let summary = self.conclude(runner, state.swept, &regressions, invocation)?;
+        Ok(Outcome::Printed(self.printed_pass(&summary, invocation)))
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn conclude(
+    pub(super) fn sweep_with_progress(
+        &self,
+        runner: &Runner,
+        sweep: &Sweep,
+        shard: Option<&ShardRun>,
+    ) -> Result<SweepState, Box<Failure>> {
+        let passes = if shard.is_some() { 1 } else { self.policy().passes() };
+        let steps = self.time_limit.is_none().then(|| passes * sweep.seeds);
+        let done = shard.map_or(0, |shard| shard.earlier.swept.seeds);
+
+        let progress = if self.output.prints_progress {
+            Progress::new(steps, self.describe_progress(sweep, done, false), true)
+        } else {
+            Progress::hidden()
+        };
+        self.policy().sweep(runner, sweep, shard, &progress)
+    }
+
+    /// The command that continues a sweep starts at its first unfinished seed, with the seeds and the time that are left.
+    fn interrupted_sweep(
+        &self,
+        signal: Signal,
+        state: SweepState,
+        regressions: &Regressions,
+        args: &SweepArgs,
+        invocation: &Invocation,
+    ) -> Interruption {
+        // A sweep needs a seed, even if only the last check of determinism is missing.
+        let sweep = self.entire_sweep(args);
+        let skipped = state.finished.first_missing().min(sweep.seeds.saturating_sub(1));
+        let from = sweep.from + skipped;
+
+        let mut flags = vec![("--from", Some(from.to_string()))];
+        if args.seeds.is_some() || self.time_limit.is_none() {
+            flags.push(("--seeds", Some((sweep.seeds - skipped).to_string())));
+        }
+        if let Some(limit) = self.time_limit {
+            let seconds = limit.saturating_sub(state.swept.wall).as_secs().max(1);
+            flags.push(("--time", Some(format!("{seconds}s"))));
+        }
+
+        let mut summary = self.summary(regressions, state.swept);
+        summary
+            .not_checked
+            .insert(0, format!("coverage, and some or all runs of the seeds from {from} on"));
+        Interruption { signal, summary, next_command: with_flags(&invocation.words, &flags) }
+    }
+
+    /// Writes the page of an interrupted command, if it gets one.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn report_interruption(
+        &self,
+        runner: &Runner,
+        interruption: Interruption,
+    ) -> Outcome {
+        let message =
+            format!("{}\ncontinue with: {}", interruption.headline(), interruption.next_command);
+        self.write_page(runner, &interruption.summary, Some(&invalid(message)));
+        Outcome::Interrupted(Box::new(interruption))
+    }
+
+    /// Shrinks the failures of a sweep or else checks its coverage, and writes its page.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(super) fn conclude(
         &self,
         runner: &Runner,
         swept: SweepResult,
         regressions: &Regressions,
+        invocation: &Invocation,
     ) -> Result<Summary, Box<Failure>> {
-        let checked = self
-            .check_seeds(runner, &swept, &regressions.failures, &self.output.scratch())
-            .and_then(|()| self.check_coverage(&swept));
+        let seeds = self.check_seeds(runner, &swept, &regressions.failures, &self.output.scratch());
+
+        // A checkpoint may be the only record of a failure until a later sweep has passed, or has saved its own.
+        let is_saved = seeds.as_ref().err().is_none_or(|failure| failure.scenario.is_some());
+        if is_saved && interrupt::received().is_none() {
+            self.output.remove_stale_checkpoints(invocation.began);
+        }
+
+        let checked = seeds.and_then(|()| self.check_coverage(&swept));
         let summary = self.summary(regressions, swept);
         self.write_page(runner, &summary, checked.as_ref().err().map(AsRef::as_ref));
         checked.map(|()| summary)
     }
 
+    /// Formats a pass. If the command is verbose, the table of all counters comes first.
+    pub(super) fn printed_pass(&self, summary: &Summary, invocation: &Invocation) -> Printed {
+        let mut json = report::json(&summary.swept, &[], "all properties held");
+        json["not_checked"] = json!(summary.not_checked);
+
+        let table = if invocation.verbose {
+            report::table_in_style(&summary.swept, &[], text::width(), self.story_style()) + "\n"
+        } else {
+            String::new()
+        };
+        Printed { text: format!("{table}{summary}"), json, passed: true }
+    }
+
     /// Replays the regressions. If one fails, the page of the sweep has only that.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn regressions_with_page(&self, runner: &Runner) -> Result<Regressions, Box<Failure>> {
+    pub(super) fn regressions_with_page(
+        &self,
+        runner: &Runner,
+    ) -> Result<Regressions, Box<Failure>> {
         self.replay_regressions().inspect_err(|failure| {
             let not_checked = vec!["any seed, because a saved failure comes first".into()];
             self.write_page(
@@ -294,21 +327,4 @@ impl Simulation {
             }
         }
     }
-}
-
-fn failure_json(failure: &Failure) -> Value {
-    let Failure { violation, seed, scenario, report, replay, others, .. } = failure;
-    let path =
-        |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
-    json!({
-        "verdict": "failed",
-        "seed": seed,
-        "violation": { "property": violation.property, "also": violation.also, "what": violation.what, "key": violation.key },
-        "scenario": path(scenario),
-        "report": path(report),
-        "replay": replay,
-        "failed_seeds": failure.failed_seeds,
-        "swept_seeds": failure.swept_seeds,
-        "others": others.iter().map(failure_json).collect::<Vec<_>>(),
-    })
 }

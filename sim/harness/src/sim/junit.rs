@@ -4,25 +4,45 @@ use std::time::Duration;
 
 use crate::{node::checks::CONFIGURATION, util::markup::escaped, verdict::failure::Failure};
 
+/// The elements of a test without a verdict, and of one that has failed.
+const ERROR: &str = "error";
+const FAILURE: &str = "failure";
+
 /// Formats a suite of one test, with the text of its pass or its failure.
 pub(super) fn report(name: &str, result: Result<&str, &Failure>, duration: Duration) -> String {
-    let is_error = result.is_err_and(|failure| failure.violation.property == CONFIGURATION);
-    let body = match result {
-        Ok(summary) => format!("<system-out>{}</system-out>", escaped(summary)),
-        Err(failure) => {
-            let element = if is_error { "error" } else { "failure" };
-            format!(
-                "<{element} type=\"{}\" message=\"{}\">{}</{element}>",
-                escaped(failure.violation.property),
-                escaped(failure.violation.what.lines().next().unwrap_or_default()),
-                escaped(&failure.to_string())
-            )
+    let failure = match result {
+        Ok(summary) => {
+            let body = format!("<system-out>{}</system-out>", escaped(summary));
+            return suite(name, None, &body, duration);
         }
+        Err(failure) => failure,
     };
 
+    let property = failure.violation.property;
+    let element = if property == CONFIGURATION { ERROR } else { FAILURE };
+    let body = problem(element, property, &failure.violation.what, &failure.to_string());
+    suite(name, Some(element), &body, duration)
+}
+
+/// Formats a suite of one test that a signal has kept from its verdict. The first line of `text` says so.
+pub(super) fn interrupted(name: &str, text: &str, duration: Duration) -> String {
+    suite(name, Some(ERROR), &problem(ERROR, "interrupted", text, text), duration)
+}
+
+fn problem(element: &str, kind: &str, message: &str, text: &str) -> String {
+    format!(
+        "<{element} type=\"{}\" message=\"{}\">{}</{element}>",
+        escaped(kind),
+        escaped(message.lines().next().unwrap_or_default()),
+        escaped(text)
+    )
+}
+
+/// `problem` is the element in the test's `body`, unless it has passed.
+fn suite(name: &str, problem: Option<&str>, body: &str, duration: Duration) -> String {
     let name = escaped(name);
-    let errors = u8::from(is_error);
-    let failures = u8::from(result.is_err()) - errors;
+    let errors = u8::from(problem == Some(ERROR));
+    let failures = u8::from(problem == Some(FAILURE));
     let seconds = duration.as_secs_f64();
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\

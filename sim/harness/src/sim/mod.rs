@@ -12,6 +12,7 @@ mod fuzz;
 mod hosts;
 mod junit;
 mod known_failures;
+mod outcome;
 mod policy;
 mod progress;
 mod regressions;
@@ -19,6 +20,7 @@ mod rehearsal;
 mod replay;
 pub(crate) mod role;
 mod search;
+mod shards;
 mod shrinking;
 mod simulation;
 mod status_line;
@@ -151,6 +153,9 @@ impl<N: Node> Sim<N> {
     /// `doctor`. Return the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
     ///
     /// Its flags replace the `HARNESS_` environment variables, which it does not read.
+    ///
+    /// On the main thread of a Unix process, `sweep`, `shrink` and `merge` catch SIGINT and SIGTERM. They then report their
+    /// results so far, and return 128 plus the signal's number unless a check has failed.
     #[must_use = "return it from `main`, or the program exits with 0 on a failure"]
     pub fn main(self) -> ExitCode {
         self.main_with(std::env::args_os())

@@ -8,8 +8,8 @@ use std::{
 use super::simulation::Simulation;
 use crate::{
     node::{checks::CONFIGURATION, scenario::Plan},
-    runner::Runner,
-    util::text,
+    runner::{Runner, cancellation},
+    util::{interrupt, text},
     verdict::{
         drift,
         failure::{self, Failure},
@@ -53,16 +53,20 @@ impl Simulation {
 
         let mut failures = Vec::new();
         let mut gaps = Vec::new();
+        let mut count = 0;
         for path in &paths {
             match self.replay_regression(path) {
+                // The sweep that follows ends at once, and reports the signal.
+                _ if interrupt::received().is_some() => break,
                 Ok(gap) => gaps.extend(gap),
                 Err(failure) if self.keeps_going && failure.violation.property != CONFIGURATION => {
                     failures.push(*failure);
                 }
                 Err(failure) => return Err(failure),
             }
+            count += 1;
         }
-        Ok(Regressions { count: paths.len(), failures, gaps })
+        Ok(Regressions { count, failures, gaps })
     }
 
     /// Replays a regression, and returns what its pass leaves unchecked.
@@ -72,7 +76,10 @@ impl Simulation {
         let path = path.to_owned();
 
         self.guard(move |sim, runner| {
-            let verdict = runner.run_repeatably(&plan)?;
+            let verdict = runner.cancellable(|| runner.run_repeatably(&plan))?;
+            if interrupt::received().is_some() {
+                return Err(cancellation().into());
+            }
             sim.output.report(&plan, &verdict, &path)?;
             if outcomes::known_failures(&verdict.tally) > 0 {
                 return Ok(Some(format!("{}, which ends in a known failure", path.display())));
@@ -104,7 +111,8 @@ impl Simulation {
         for order in (0..).filter(|it| *it != saved.cluster.thread_order).take(orders) {
             let mut plan = drift::unrecorded(saved);
             plan.cluster.thread_order = order;
-            let Some(violation) = runner.run(plan.clone(), None, false).violation else { continue };
+            let verdict = runner.cancellable(|| runner.run(plan.clone(), None, false));
+            let Some(violation) = verdict.violation else { continue };
             if violation.property == CONFIGURATION {
                 return Err(violation.into());
             }

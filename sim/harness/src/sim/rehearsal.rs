@@ -88,7 +88,7 @@ impl Simulation {
         self.begin_stage("without faults");
         let progress =
             self.checks.live_status.clone().map_or_else(Progress::hidden, Progress::within);
-        let swept = calm.policy().sweep(runner, &sweep, &progress)?;
+        let swept = calm.policy().sweep(runner, &sweep, None, &progress)?.swept;
         calm.check_seeds(runner, &swept, &[], &self.output.scratch()).map_err(|mut failure| {
             // The seed has other runs in a sweep.
             failure.seed = None;

@@ -10,8 +10,13 @@ use crate::{
     events::log::detail_this_thread,
     explore::{
         determinism::explain_for_programs,
+        distinct::MAX_FAILURES,
+        shard::run::ShardRun,
         shrink::is_same_failure,
-        sweep::{Failed, Reruns, Sweep, SweepResult, abandonable_sweep, is_nondeterministic},
+        sweep::{
+            Control, Failed, OnSignal, Reruns, SeedRun, Sweep, SweepResult, SweepState,
+            controlled_sweep, is_nondeterministic,
+        },
     },
     generate::settings::Settings,
     input::{
@@ -24,7 +29,6 @@ use crate::{
         role::{self, Purpose},
         scenario::Plan,
     },
-    run::Verdict,
     runner::{self, Runner},
     util::{
         panics::{catch_quietly, quiet_this_thread},
@@ -35,8 +39,6 @@ use crate::{
 
 /// The environment variable that overrides the number of seeds.
 const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
-/// The maximum number of distinct failures that a sweep reports.
-const MAX_FAILURES: usize = 10;
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
@@ -68,7 +70,7 @@ impl Simulation {
         };
 
         self.policy().rehearsed()?.guard(move |sim, runner| {
-            let swept = sim.policy().sweep(runner, &sweep, &Progress::hidden())?;
+            let swept = sim.policy().sweep(runner, &sweep, None, &Progress::hidden())?.swept;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
                 sim.check_coverage(&swept)?;
@@ -166,25 +168,41 @@ impl Simulation {
         Ok(())
     }
 
-    /// Makes one pass over the seeds, in which `run` takes a seed and whether to keep the text of its log.
+    /// Makes one pass over the seeds, in which each has `runs`. After a seed, `progress` receives the number of seeds
+    /// that are done, and that seed's failure.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep_pass(
         &self,
         runner: &Runner,
         sweep: &Sweep,
+        shard: Option<&ShardRun>,
         reruns: Reruns,
-        progress: impl Fn(u64) + Sync,
-        run: impl Fn(u64, bool) -> Verdict<Adapter> + Sync,
-    ) -> Result<SweepResult, Box<Failure>> {
-        let run = |seed, keep_text| {
-            quiet_this_thread();
-            // State that outlives a run may make only the very first runs differ, which no rerun would show again.
-            detail_this_thread();
-            run(seed, keep_text)
+        progress: impl Fn(u64, Option<&Failed>) + Sync,
+        runs: &[SeedRun<'_, Adapter>],
+    ) -> Result<SweepState, Box<Failure>> {
+        let runs = Vec::from_iter(runs.iter().map(|run| {
+            move |seed, keep_text| {
+                quiet_this_thread();
+                // State that outlives a run may make only the very first runs differ, which no rerun would show again.
+                detail_this_thread();
+                run(seed, keep_text)
+            }
+        }));
+        let runs = Vec::from_iter(runs.iter().map(|run| run as SeedRun<'_, Adapter>));
+
+        let empty = SweepState::default();
+        let control = Control {
+            is_abandoned: &runner.watchdog.is_abandoned,
+            time_limit: shard.map_or(self.time_limit, |shard| shard.time_limit),
+            reruns,
+            on_signal: OnSignal::DropSeeds,
+            earlier: shard.map_or(&empty, |shard| &shard.earlier),
+            on_seed: &|state, failed| {
+                progress(state.swept.seeds, failed);
+                shard.map_or(Ok(()), |shard| shard.save_if_due(state))
+            },
         };
-        let is_abandoned = &runner.watchdog.is_abandoned;
-        abandonable_sweep(sweep, run, progress, is_abandoned, self.time_limit, reruns)
-            .map_err(invalid)
+        runner.cancellable(|| controlled_sweep(sweep, &runs, &control)).map_err(invalid)
     }
 
     pub(super) fn describe_progress(&self, sweep: &Sweep, done: u64, is_aimed: bool) -> String {
@@ -217,7 +235,7 @@ impl Simulation {
         regressions: &[Failure],
         directory: &Path,
     ) -> Result<(), Box<Failure>> {
-        if swept.seeds == 0 {
+        if swept.seeds == 0 && regressions.is_empty() {
             return Err(Failure::new(
                 CONFIGURATION,
                 format!("no seed was run; `seeds` and {SEEDS_VARIABLE} must be at least 1"),

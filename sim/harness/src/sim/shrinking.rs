@@ -13,7 +13,7 @@ use crate::{
     node::{adapter::Adapter, scenario::Plan},
     run::{RUNAWAY, STEP_LIMIT, Verdict},
     runner::Runner,
-    util::{panics::quiet_this_thread, text::count},
+    util::{interrupt, panics::quiet_this_thread, text::count},
     verdict::{
         drift,
         failure::{self, Failure},
@@ -37,6 +37,9 @@ impl Simulation {
         let shrunk =
             if [RUNAWAY, STEP_LIMIT].contains(&violation.property) || self.shrink_runs == Some(0) {
                 Some(scenario.clone())
+            } else if interrupt::received().is_some() {
+                is_cut_short = true;
+                Some(scenario.clone())
             } else {
                 self.policy().shrink(runner, scenario).map(|shrunk| {
                     is_cut_short = !shrunk.is_done && !self.shrink_for.is_zero();
@@ -59,7 +62,9 @@ impl Simulation {
         match replayed {
             Some(Err(mut failure)) => {
                 if let Some(story) = failure.story.as_mut().filter(|_| is_cut_short) {
-                    story.push_str(if self.shrink_runs.is_some() {
+                    story.push_str(if interrupt::received().is_some() {
+                        "Shrinking was interrupted; this is the smallest failure so far.\n"
+                    } else if self.shrink_runs.is_some() {
                         "Shrinking has used up its runs or its time; the command `shrink` resumes it from this scenario.\n"
                     } else {
                         "Shrinking ran out of time; raise `shrink_for` for a shorter story.\n"
@@ -113,7 +118,7 @@ impl Simulation {
         };
 
         let Some(max_runs) = self.shrink_runs else {
-            return shrink_plan(scenario, budget, run, |_| {});
+            return runner.cancellable(|| shrink_plan(scenario, budget, run, |_| {}));
         };
 
         let checkpoint = self.output.checkpoint(None);
@@ -134,6 +139,6 @@ impl Simulation {
             progress.update(0, message);
         };
 
-        shrink_frugally(scenario, budget, max_runs, run, save)
+        runner.cancellable(|| shrink_frugally(scenario, budget, max_runs, run, save))
     }
 }

@@ -21,6 +21,8 @@ use crate::{
 #[derive(Clone)]
 pub(super) struct Simulation {
     pub(super) settings: Settings,
+    /// The settings as the test has given them, if a rehearsal has changed them.
+    pub(super) given_settings: Option<Settings>,
     pub(super) checks: Checks,
     pub(super) output: Output,
     /// The file for the page of a sweep, if it gets one.
@@ -54,6 +56,7 @@ impl Simulation {
     pub(super) fn new(node_type: NodeType) -> Self {
         let mut simulation = Self {
             settings: Settings::default(),
+            given_settings: None,
             checks: Checks::new(node_type),
             output: Output::of_current_test(),
             sweep_page: None,

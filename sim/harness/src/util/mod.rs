@@ -3,6 +3,7 @@
 mod abort;
 pub mod ambient;
 pub(crate) mod duration;
+pub(crate) mod interrupt;
 pub(crate) mod markup;
 pub(crate) mod names;
 pub mod panics;

@@ -4,6 +4,7 @@ use std::{
     env, fmt, fs,
     io::Read as _,
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use super::drift;
@@ -239,6 +240,30 @@ impl Output {
         let _ = path.parent().map(fs::remove_dir);
     }
 
+    /// Removes the checkpoints that killed commands have left before a time. Later ones may belong to a running command.
+    pub(crate) fn remove_stale_checkpoints(&self, before: SystemTime) {
+        let shrinking = self.checkpoint(None);
+        let Some(directory) = shrinking.parent() else { return };
+
+        for path in
+            fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+        {
+            let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+            let seed = stem.strip_prefix("seed-").and_then(|number| number.parse().ok());
+            let modified = path.metadata().and_then(|metadata| metadata.modified());
+            if path == self.checkpoint(seed) && modified.is_ok_and(|time| time < before) {
+                self.remove_checkpoint(seed);
+            }
+        }
+    }
+
+    /// Returns the command that shrinks a scenario file, unless a program that wraps the command line hides it.
+    pub(crate) fn shrink_command(&self, scenario: &Path) -> Option<String> {
+        let replay = self.command(SCENARIO_VARIABLE, &scenario.to_string_lossy(), "replay");
+        let (program, arguments) = replay.split_once(" replay ")?;
+        Some(format!("{program} shrink {arguments}"))
+    }
+
     /// Returns the command that runs one seed.
     pub(crate) fn seed_command(&self, seed: u64) -> String {
         self.command(SEED_VARIABLE, &seed.to_string(), "replay --seed")
@@ -348,7 +373,7 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
 }
 
 /// Quotes a word for the shell, if it needs that.
-fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     if word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
         word.into()
     } else {

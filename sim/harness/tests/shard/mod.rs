@@ -1,5 +1,7 @@
 //! Shards merge into the result of one sweep, and files that are not one sweep are refused.
 
+mod continued;
+
 use std::{fs, path::PathBuf, time::Duration};
 
 use harness::{
@@ -222,7 +224,7 @@ fn file_cut_at_any_byte_is_reported_as_truncated() {
 fn edited_foreign_and_newer_files_are_refused() {
     for (text, expected) in [
         (SAMPLE.replace("\"seed\":6", "\"seed\":5"), "checksum does not match"),
-        (SAMPLE.replace("\"shard_format\":1", "\"shard_format\":2"), "format version 2"),
+        (SAMPLE.replace("\"shard_format\":1", "\"shard_format\":3"), "format version 3"),
         (r#"{"verdict": "all properties held"}"#.into(), "not a valid shard file"),
         ("[".repeat(100_000), "not a valid shard file"),
     ] {

@@ -13,7 +13,7 @@ use crate::{history::Options, supervision::resources::parse_size};
 /// Tests a cluster of unmodified programs under simulated faults, deterministically.
 ///
 /// Exits with 0 if the checks pass, 1 if one fails, and 2 if there is no verdict: after invalid usage, a mistake in the file,
-/// or a program that cannot run. Start with `orrery-sim demo` or `orrery-sim init`.
+/// or a program that cannot run. After SIGINT or SIGTERM it exits with 130 or 143, unless a check has failed. Start with `orrery-sim demo` or `orrery-sim init`.
 #[derive(Parser)]
 #[command(name = "orrery-sim", version)]
 pub(super) struct Cli {
@@ -72,7 +72,7 @@ pub(super) enum Command {
         #[command(flatten)]
         source: Source,
     },
-    /// Combine the results of all shards of a run into one verdict.
+    /// Combine the results of all shards of a run into one verdict, and shrink each distinct failure.
     Merge {
         #[command(flatten)]
         test: Test,

@@ -36,7 +36,8 @@ pub(super) fn run(parent: &Path, example: Example) -> Result<ExitCode, String> {
 
     // Under `cargo demo` this program is not on the PATH, so the command of a replay must have its path.
     let program = std::env::args_os().next().unwrap_or_else(|| simulate::PROGRAM.into());
-    let code = simulate::run(Run::with_defaults(test), &shell_word(Path::new(&program)))?;
+    let words = vec![program.clone(), "run".into(), test.into()];
+    let code = simulate::run(Run::with_defaults(test), &shell_word(Path::new(&program)), words)?;
     if code != ExitCode::FAILURE {
         return Ok(code);
     }

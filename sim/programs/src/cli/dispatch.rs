@@ -31,7 +31,7 @@ fn run(command: Command) -> Result<ExitCode, String> {
             init::run(&directory, example).map(succeeded)
         }
         Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
-        Command::Run(run) => simulate::run(run, simulate::PROGRAM),
+        Command::Run(run) => simulate::run(run, simulate::PROGRAM, std::env::args_os().collect()),
         Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),
         Command::Shrink { test, source } => simulate::command(&test, SimCommand::Shrink(source)),
         Command::Merge { test, shards } => {

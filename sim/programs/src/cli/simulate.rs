@@ -1,6 +1,6 @@
 //! The commands that run a cluster. Each loads the file, and passes its arguments to the harness.
 
-use std::{process::ExitCode, time::Duration};
+use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use harness::{
     Roles, Sim,
@@ -27,8 +27,12 @@ pub(super) fn command(test: &Test, command: Command) -> Result<ExitCode, String>
     Ok(invoke(load(&test.file)?.sim, test, Invocation::new(command), PROGRAM))
 }
 
-/// Runs a sweep. The command that replays its failure starts with `program`.
-pub(super) fn run(Run { test, sweep, keep_going }: Run, program: &str) -> Result<ExitCode, String> {
+/// Runs a sweep. The command that replays its failure starts with `program`, and `words` run the sweep again.
+pub(super) fn run(
+    Run { test, sweep, keep_going }: Run,
+    program: &str,
+    words: Vec<OsString>,
+) -> Result<ExitCode, String> {
     let Loaded { mut sim, time, seeds } = load(&test.file)?;
     let seeds = sweep.seeds.or(seeds);
     if seeds.is_none() && sweep.shard.is_some() {
@@ -43,6 +47,7 @@ pub(super) fn run(Run { test, sweep, keep_going }: Run, program: &str) -> Result
 
     let mut invocation = Invocation::new(Command::Sweep(sweep));
     invocation.keep_going = keep_going;
+    invocation.words = words;
     Ok(invoke(sim, &test, invocation, program))
 }
 

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use harness::low_level::text::count;
+use harness::{interrupt, low_level::text::count};
 
 use super::{
     job::{Job, Observation, Run},
@@ -84,7 +84,7 @@ impl<'a> Shrinker<'a> {
     }
 
     fn has_time(&self) -> bool {
-        self.started.elapsed() < self.time
+        self.started.elapsed() < self.time && interrupt::received().is_none()
     }
 
     fn is_exhausted(&self) -> bool {
@@ -104,7 +104,10 @@ impl<'a> Shrinker<'a> {
         }
         self.runs += 1;
         (self.progress)(self.best.stalls().len());
-        self.run(&Schedule::listed(seed, stalls), &Observation::default()).map(|run| run.stalls)
+        let run = self.run(&Schedule::listed(seed, stalls), &Observation::default());
+
+        // A signal may also have reached the program.
+        run.filter(|_| interrupt::received().is_none()).map(|run| run.stalls)
     }
 
     fn try_stalls(&mut self, stalls: Vec<Stall>) -> bool {
@@ -116,7 +119,9 @@ impl<'a> Shrinker<'a> {
         let Some(struck) = self.fails(seed, stalls) else { return false };
 
         // A seed that fails by itself would leave no stall that shows the race.
-        if seed != self.best.seed && self.fails(seed, Vec::new()).is_some() {
+        if seed != self.best.seed
+            && (self.fails(seed, Vec::new()).is_some() || interrupt::received().is_some())
+        {
             return false;
         }
         self.best = Schedule::listed(seed, struck);

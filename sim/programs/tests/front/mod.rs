@@ -19,6 +19,7 @@ mod exports;
 mod history;
 mod history_formats;
 mod images;
+mod interrupts;
 mod overlaps;
 mod own_operations;
 mod prefix_cache;

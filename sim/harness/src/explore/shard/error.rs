@@ -81,6 +81,34 @@ pub enum ShardError {
         /// The number of seeds in its part of the sweep.
         expected: u64,
     },
+    /// A shard was interrupted or killed, or is still running.
+    #[error(
+        "{path} is unfinished: shard {shard} was interrupted after {ran} of {expected} seeds, or is still running; \
+         run its command again with --resume"
+    )]
+    #[non_exhaustive]
+    Unfinished {
+        /// The file.
+        path: PathBuf,
+        /// The shard.
+        shard: Shard,
+        /// The number of seeds that it has run.
+        ran: u64,
+        /// The number of seeds in its part of the sweep.
+        expected: u64,
+    },
+    /// The file that a shard should continue comes from another shard, sweep or build.
+    #[error(
+        "cannot resume {path}: {difference}. It is unchanged; use the command and the build that wrote it, or delete it \
+         to start again"
+    )]
+    #[non_exhaustive]
+    NotResumable {
+        /// The file.
+        path: PathBuf,
+        /// The first difference.
+        difference: String,
+    },
     /// Some shards have no file.
     #[error("{path} is one of {count} shards; missing: {}", list(.missing, *.count))]
     Missing {

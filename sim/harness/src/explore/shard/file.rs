@@ -59,19 +59,35 @@ fn check_size(bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a file beside `path`. It is hidden, so that a glob of shard files never matches it.
+/// Removes the temporary files that killed processes have left beside `path`.
+pub(super) fn remove_leftovers(path: &Path) {
+    // Each process takes the lowest free number.
+    for attempt in 0..MAX_ATTEMPTS {
+        if fs::remove_file(temporary_path(path, attempt)).is_err() {
+            return;
+        }
+    }
+}
+
+/// The file is hidden, so that a glob of shard files never matches it.
+fn temporary_path(path: &Path, attempt: u32) -> PathBuf {
+    let name = path.file_name().unwrap_or_default();
+    path.with_file_name(format!(".{}.{attempt}.tmp", name.display()))
+}
+
+/// Creates a file beside `path`.
 fn create_temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     // A rename would replace a device such as /dev/null.
     let is_special = fs::metadata(path).is_ok_and(|metadata| !metadata.is_file());
     let is_directory = path.to_string_lossy().ends_with(std::path::is_separator);
     let name = path.file_name().filter(|_| !is_special && !is_directory);
-    let (name, dir) =
-        name.zip(path.parent()).ok_or_else(|| io::Error::other("it is not a regular file"))?;
+    let dir =
+        name.and(path.parent()).ok_or_else(|| io::Error::other("it is not a regular file"))?;
     fs::create_dir_all(dir)?;
 
     // Containers that share a volume may have equal process ids, so only exclusive creation makes a name unique.
     for attempt in 0..MAX_ATTEMPTS {
-        let temporary = dir.join(format!(".{}.{attempt}.tmp", name.display()));
+        let temporary = temporary_path(path, attempt);
         match File::create_new(&temporary) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
             result => return Ok((temporary, result?)),

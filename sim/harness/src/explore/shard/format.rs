@@ -13,13 +13,19 @@ use crate::{
     check::violation::Violation,
     explore::{
         novelty::{Novelty, Snapshot},
+        offsets::Offsets,
         sweep::{Failed, Sweep, SweepResult},
     },
     record::tally::{Tally, Topic},
     util::text::intern,
 };
 
-const VERSION: u64 = 1;
+/// The version of a shard that has ended by itself, and that of one with a [`Remainder`].
+const COMPLETE_VERSION: u64 = 1;
+const PARTIAL_VERSION: u64 = 2;
+
+/// A message names a setting that is longer than this without its values.
+const MAX_SHOWN_BYTES: usize = 100;
 
 /// The name of each topic in a file.
 const TOPICS: [(&str, Topic); 5] = [
@@ -82,6 +88,9 @@ impl Header {
             ours.keys().chain(theirs.keys()).find(|name| ours.get(*name) != theirs.get(*name))?;
         let [ours, theirs] =
             [ours, theirs].map(|all| all.get(name).map_or("unset", String::as_str));
+        if ours.len().max(theirs.len()) > MAX_SHOWN_BYTES {
+            return Some(format!("the setting {name} differs"));
+        }
         Some(format!("the setting {name} differs ({ours} and {theirs})"))
     }
 }
@@ -115,6 +124,16 @@ pub(super) struct Contents {
     cpu_us: u64,
     wall_us: u64,
     pair_coverage: Snapshot,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) remainder: Option<Remainder>,
+}
+
+/// What is needed to continue a shard that has work left.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Remainder {
+    pub(super) finished: Offsets,
+    /// Whether its time budget has ended it. Otherwise it was interrupted, or is still running.
+    pub(super) is_out_of_time: bool,
 }
 
 type Counts = BTreeMap<String, u64>;
@@ -139,12 +158,14 @@ impl Contents {
             cpu_us: micros(swept.cpu),
             wall_us: micros(swept.wall),
             pair_coverage: swept.novelty.snapshot(),
+            remainder: None,
         }
     }
 
     pub(super) fn encode(&self) -> String {
+        let version = if self.remainder.is_some() { PARTIAL_VERSION } else { COMPLETE_VERSION };
         let envelope =
-            Envelope { shard_format: VERSION, checksum: self.checksum(), contents: self };
+            Envelope { shard_format: version, checksum: self.checksum(), contents: self };
         serde_json::to_string(&envelope).expect("all keys are strings") + "\n"
     }
 
@@ -161,7 +182,7 @@ impl Contents {
         // Skip a byte order mark, and read the version alone: the rest may have another form in another version.
         let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
         let Version { shard_format: version } = serde_json::from_slice(bytes).map_err(invalid)?;
-        if version != VERSION {
+        if ![COMPLETE_VERSION, PARTIAL_VERSION].contains(&version) {
             return Err(ShardError::Version { path: path.into(), version });
         }
 

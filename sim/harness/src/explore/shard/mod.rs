@@ -8,6 +8,7 @@ mod error;
 mod file;
 mod format;
 mod part;
+pub(crate) mod run;
 
 use std::{
     cmp::Reverse,
@@ -21,7 +22,7 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
-use self::format::{Contents, Header};
+use self::format::{Contents, Header, Remainder};
 pub use self::{
     error::ShardError,
     file::{MAX_FILE_BYTES, prepare},
@@ -92,7 +93,8 @@ pub fn write(
 
 /// Merges the files of all shards of one sweep, in any order.
 ///
-/// A shard must have run all of its seeds, unless [`Sweep::stop_at_first`] is set and a seed of that shard failed.
+/// A shard must have run all of its seeds, unless [`Sweep::stop_at_first`] is set and a seed of that shard failed, or
+/// the `--time` of a command line has ended it. The result then has fewer seeds than its sweep.
 ///
 /// # Errors
 ///
@@ -105,7 +107,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
     let mut magnitude = 0;
 
     for path in paths {
-        let contents = Contents::decode(path, &file::read(path)?)?;
+        let mut contents = Contents::decode(path, &file::read(path)?)?;
         let header = contents.header.clone();
 
         // Every file must describe the same sweep as the first, and another shard of it.
@@ -128,8 +130,9 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
             return Err(damaged("its counters overflow"));
         }
 
+        let remainder = contents.remainder.take();
         let swept = contents.into_swept().map_err(damaged)?;
-        check_complete(path, &header, &swept)?;
+        check_complete(path, &header, &swept, remainder.as_ref())?;
         add(&mut total, swept);
     }
 
@@ -145,13 +148,25 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
     Ok(MergeResult { swept: total, sweep: header.sweep(), identity: header.identity })
 }
 
-fn check_complete(path: &Path, header: &Header, swept: &SweepResult) -> Result<(), ShardError> {
-    let part = header.shard.of(&header.sweep());
-    let stopped_early = part.stop_at_first && !swept.failed.is_empty() && swept.seeds < part.seeds;
-    if swept.seeds == part.seeds || stopped_early {
+fn check_complete(
+    path: &Path,
+    header: &Header,
+    swept: &SweepResult,
+    remainder: Option<&Remainder>,
+) -> Result<(), ShardError> {
+    let shard = header.shard;
+    let part = shard.of(&header.sweep());
+    let ran = swept.seeds;
+    let expected = part.seeds;
+    if remainder.is_some_and(|remainder| !remainder.is_out_of_time) {
+        return Err(ShardError::Unfinished { path: path.into(), shard, ran, expected });
+    }
+
+    let may_stop_early = remainder.is_some() || (part.stop_at_first && !swept.failed.is_empty());
+    if ran == expected || (may_stop_early && ran < expected) {
         return Ok(());
     }
-    Err(ShardError::Incomplete { path: path.into(), ran: swept.seeds, expected: part.seeds })
+    Err(ShardError::Incomplete { path: path.into(), ran, expected })
 }
 
 fn add(total: &mut SweepResult, part: SweepResult) {

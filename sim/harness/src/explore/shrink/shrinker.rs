@@ -15,7 +15,7 @@ use crate::{
     explore::sweep::caught,
     input::{plan::Plan, scenario::Setup},
     run::{EXIT, Verdict, property::HasProperties},
-    util::panics::panic_location,
+    util::{interrupt, panics::panic_location},
     world::INVARIANT,
 };
 
@@ -108,9 +108,11 @@ where
         }
     }
 
-    /// Returns whether the time or the runs are used up.
+    /// Returns whether the time or the runs are used up, or a signal has interrupted the command.
     pub(super) fn is_exhausted(&self) -> bool {
-        Instant::now() >= self.deadline || self.best.runs >= self.max_runs
+        Instant::now() >= self.deadline
+            || self.best.runs >= self.max_runs
+            || interrupt::received().is_some()
     }
 
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns

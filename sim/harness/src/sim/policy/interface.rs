@@ -4,8 +4,9 @@ use std::path::Path;
 
 use crate::{
     explore::{
+        shard::run::ShardRun,
         shrink::ShrinkResult,
-        sweep::{Sweep, SweepResult},
+        sweep::{Sweep, SweepState},
     },
     node::{adapter::Adapter, scenario::Plan},
     record::tally::{Tally, Topic},
@@ -33,12 +34,14 @@ pub(in crate::sim) trait Policy {
     fn passes(&self) -> u64;
 
     /// Runs the seeds, and confirms that their failures repeat. `progress` counts each seed once in each pass.
+    /// A `shard` has only one pass, with the same result, and continues from its earlier state.
     fn sweep(
         &self,
         runner: &Runner,
         sweep: &Sweep,
+        shard: Option<&ShardRun>,
         progress: &Progress,
-    ) -> Result<SweepResult, Box<Failure>>;
+    ) -> Result<SweepState, Box<Failure>>;
 
     /// Returns the plan of a seed's first failing run, or else that of its first run.
     fn failing_plan(&self, runner: &Runner, seed: u64) -> Plan;

@@ -12,8 +12,9 @@ use crate::{
     events::log::without_detail,
     explore::{
         determinism::{is_nondeterministic, recheck},
+        shard::run::ShardRun,
         shrink::{ShrinkResult, is_same_failure},
-        sweep::{Failed, RERUN_INTERVAL, Reruns, Sweep, SweepResult},
+        sweep::{Failed, RERUN_INTERVAL, Reruns, Sweep, SweepState},
     },
     node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
     platform::{prefix_cache::CacheScope, role_site::RoleSite},
@@ -32,6 +33,7 @@ use crate::{
     sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation, summary::AIMED_RUN},
     story::timeline,
     util::{
+        interrupt,
         panics::quiet_this_thread,
         text::{one_line, truncated},
     },
@@ -62,13 +64,14 @@ impl Policy for ProgramPolicy<'_> {
             return Ok(sim);
         }
 
-        let ready_ms = sim.guard(Simulation::rehearse)?;
+        sim.given_settings = Some(sim.settings.clone());
+        let ready_ms = sim.guard(|sim, runner| runner.cancellable(|| sim.rehearse(runner)))?;
         if !sim.has_warm_up {
             // Other seeds take somewhat longer.
             sim.settings.warm_up_ms = (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
         }
 
-        let tally = sim.guard(Simulation::probe)?;
+        let tally = sim.guard(|sim, runner| runner.cancellable(|| sim.probe(runner)))?;
         let steering = &mut sim.settings.steering;
         steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
         steering.costs = Costs::of(&tally);
@@ -92,32 +95,41 @@ impl Policy for ProgramPolicy<'_> {
         &self,
         runner: &Runner,
         sweep: &Sweep,
+        shard: Option<&ShardRun>,
         progress: &Progress,
-    ) -> Result<SweepResult, Box<Failure>> {
+    ) -> Result<SweepState, Box<Failure>> {
         let sim = self.sim;
         let announced = Mutex::new(Vec::new());
         let first_hash = OnceLock::new();
         let run = |seed: u64, keep_text| {
             let offset = seed.wrapping_sub(sweep.from);
-            let verdict = self.run_seed(runner, seed, offset, keep_text, &first_hash);
-            if let Some(violation) = &verdict.violation
+            self.run_seed(runner, seed, offset, keep_text, &first_hash)
+        };
+        let progress = |done, failed: Option<&Failed>| {
+            if let Some(Failed { seed, violation }) = failed
                 && sim
                     .is_new_failure(&mut announced.lock().expect("lock is not poisoned"), violation)
             {
-                progress.announce(&self.save_unshrunk(runner, seed, violation));
+                progress.announce(&self.save_unshrunk(runner, *seed, violation));
             }
-            verdict
+            progress.update(done, sim.describe_progress(sweep, done, false));
         };
-        let progress = |done| progress.update(done, sim.describe_progress(sweep, done, false));
 
-        let mut swept = sim.sweep_pass(runner, sweep, Reruns::ByCaller, progress, run)?;
+        let mut state =
+            sim.sweep_pass(runner, sweep, shard, Reruns::ByCaller, progress, &[&run])?;
 
         // Only a sweep that passes needs this proof that its programs repeat, because a failure is repeated itself.
-        if let Some(&hash) = first_hash.get().filter(|_| swept.failed.is_empty()) {
-            swept.failed.extend(self.repeat_first_run(runner, sweep.from, hash));
+        let swept = &mut state.swept;
+        if swept.seeds > 0 && swept.failed.is_empty() && state.interrupted_by.is_none() {
+            let hash = first_hash.get().copied();
+            let failed = runner.cancellable(|| self.repeat_first_run(runner, sweep.from, hash));
+            state.interrupted_by = interrupt::received();
+            swept.failed.extend(failed.filter(|_| state.interrupted_by.is_none()));
         }
-        swept.cpu = sim.checks.cpu_time.usage().total();
-        Ok(swept)
+
+        let earlier_cpu = shard.map(|shard| shard.earlier.swept.cpu).unwrap_or_default();
+        swept.cpu = earlier_cpu + sim.checks.cpu_time.usage().total();
+        Ok(state)
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -236,7 +248,7 @@ impl ProgramPolicy<'_> {
         quiet_this_thread();
         let has_page = self.sim.sweep_page.is_some();
         let mut verdict = without_detail(|| runner.run(plan.clone(), Some(seed), has_page));
-        if has_page {
+        if has_page && !runner.is_cancelled() {
             runner.sample_report.get_or_init(|| timeline::html::<Adapter>(plan, &verdict));
         }
 
@@ -245,14 +257,16 @@ impl ProgramPolicy<'_> {
         verdict
     }
 
-    /// Repeats the first run of a seed, which has passed with this hash. Returns the failure if the two differ.
+    /// Repeats the first run of a seed, which has passed, and returns the failure if the two differ. Its `hash` is unknown
+    /// if an earlier process has run it.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn repeat_first_run(&self, runner: &Runner, seed: u64, hash: u64) -> Option<Failed> {
+    fn repeat_first_run(&self, runner: &Runner, seed: u64, hash: Option<u64>) -> Option<Failed> {
         let plan = self.plan(seed, 0);
         let rerun = |keep_text| {
             quiet_this_thread();
             runner.run(plan.clone(), Some(seed), keep_text)
         };
+        let hash = hash.unwrap_or_else(|| rerun(false).hash);
         recheck(hash, None, None, rerun).map(|violation| Failed { seed, violation })
     }
 

@@ -5,8 +5,10 @@ use std::path::Path;
 use super::interface::{Policy, combine};
 use crate::{
     explore::{
+        offsets::Offsets,
+        shard::run::ShardRun,
         shrink::ShrinkResult,
-        sweep::{FIRST_RERUNS, Reruns, Sweep, SweepResult},
+        sweep::{FIRST_RERUNS, Failed, Reruns, SeedRun, Sweep, SweepState, add_later_pass},
     },
     generate::aimed_run,
     input::fault_table::FaultType,
@@ -60,29 +62,39 @@ impl Policy for RustPolicy<'_> {
         &self,
         runner: &Runner,
         sweep: &Sweep,
+        shard: Option<&ShardRun>,
         progress: &Progress,
-    ) -> Result<SweepResult, Box<Failure>> {
-        let pass = |is_aimed: bool| {
-            let run = |seed: u64, keep_text: bool| {
-                if is_aimed {
-                    return self.run_aimed(runner, seed, keep_text).verdict;
-                }
-                let is_early = seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
-                self.run_first(runner, seed, keep_text || is_early)
-            };
-            let progress = |done| {
+    ) -> Result<SweepState, Box<Failure>> {
+        let first = |seed: u64, keep_text: bool| {
+            let is_early = seed.wrapping_sub(sweep.from) < FIRST_RERUNS;
+            self.run_first(runner, seed, keep_text || is_early)
+        };
+        let aimed = |seed, keep_text| self.run_aimed(runner, seed, keep_text).verdict;
+        let pass = |runs: &[SeedRun<'_, Adapter>], is_aimed: bool| {
+            let progress = |done, _: Option<&Failed>| {
                 let text = self.sim.describe_progress(sweep, done, is_aimed);
                 progress.update(done + sweep.seeds * u64::from(is_aimed), text)
             };
-            self.sim.sweep_pass(runner, sweep, Reruns::BySweep, progress, run)
+            self.sim.sweep_pass(runner, sweep, shard, Reruns::BySweep, progress, runs)
         };
 
-        let mut swept = pass(false)?;
-        let goes_on = swept.failed.is_empty() || !sweep.stop_at_first;
-        if self.passes() == 2 && self.sim.aimed_runs != Some(0) && goes_on {
-            add_aimed_pass(&mut swept, pass(true)?);
+        if self.passes() == 1 || self.sim.aimed_runs == Some(0) {
+            return pass(&[&first], false);
         }
-        Ok(swept)
+        if shard.is_some() {
+            return pass(&[&first, &aimed], false);
+        }
+
+        // No seed is finished before its aimed runs are.
+        let mut state = SweepState { finished: Offsets::default(), ..pass(&[&first], false)? };
+        let goes_on = state.swept.failed.is_empty() || !sweep.stop_at_first;
+        if goes_on && state.interrupted_by.is_none() {
+            let SweepState { swept, finished, interrupted_by } = pass(&[&aimed], true)?;
+            add_later_pass(&mut state.swept, swept);
+            state.finished = finished;
+            state.interrupted_by = interrupted_by;
+        }
+        Ok(state)
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -183,19 +195,4 @@ impl RustPolicy<'_> {
             aimed_run::outage_ms(seed, stats::timers_ms(&earlier.tally), affordable_ms)?;
         self.sim.settings.long_plan(seed, round, outage_ms, &self.sim.checks)
     }
-}
-
-/// Adds the result of the aimed runs to that of the first runs of the same seeds.
-fn add_aimed_pass(swept: &mut SweepResult, aimed: SweepResult) {
-    // The sort is stable, so a seed that fails in both passes keeps the simpler failure of its first run.
-    swept.failed.extend(aimed.failed);
-    swept.failed.sort_by_key(|failed| failed.seed);
-    swept.failed.dedup_by_key(|failed| failed.seed);
-
-    swept.tally.merge(&aimed.tally);
-    swept.hash = swept.hash.wrapping_add(aimed.hash);
-    swept.events += aimed.events;
-    swept.simulated_us += aimed.simulated_us;
-    swept.cpu += aimed.cpu;
-    swept.wall += aimed.wall;
 }

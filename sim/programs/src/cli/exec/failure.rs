@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use harness::low_level::text::count;
+use harness::{interrupt, low_level::text::count};
 
 use super::{
     input::RecordedInput,
@@ -47,6 +47,12 @@ impl Failure<'_> {
             remark(
                 "no seed has passed, so this need not be a race: check that the tests pass without orrery-sim",
             );
+        }
+
+        if let Some(signal) = interrupt::received() {
+            let flags = format!("--seed {seed} --seeds 1{}", search_flags(self.arguments));
+            let command = self.repeating_command(&flags);
+            remark(&format!("interrupted by {signal}; shrink it again with: {command}"));
         }
 
         let flag = if self.arguments.no_breakpoints { " --no-breakpoints" } else { "" };
@@ -94,55 +100,67 @@ impl Failure<'_> {
 
     /// Returns the command that runs the same program once. `source` has the flags that choose the run.
     fn repeating_command(&self, source: &str) -> String {
-        // Every field is named, so that a new flag cannot be dropped.
-        let Exec {
-            seed: _,
-            seeds: _,
-            time: _,
-            jobs: _,
-            shrink_time: _,
-            stalls: _,
-            only: _,
-            no_breakpoints: _,
-            env,
-            read_only,
-            timeout,
-            disk,
-            memory,
-            calls: _,
-            cores: _,
-            verbose: _,
-            image,
-            mount,
-            entrypoint,
-            user,
-            workdir,
-            command,
-        } = self.arguments;
-
-        let mut words = vec![format!("orrery-sim exec {source}")];
-        words.extend(
-            self.program.name.iter().map(|name| format!("--only {}", shell_word(name.as_ref()))),
-        );
-        words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
-        words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
-        words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
-        words.extend(disk.map(|bytes| format!("--disk {bytes}")));
-        words.extend(memory.map(|bytes| format!("--memory {bytes}")));
-
-        let options =
-            [("image", image), ("entrypoint", entrypoint), ("user", user), ("workdir", workdir)];
-        for (flag, value) in options {
-            words.extend(
-                value.iter().map(|value| format!("--{flag} {}", shell_word(value.as_ref()))),
-            );
-        }
-        words.extend(mount.iter().map(|mount| format!("--mount {}", shell_word(mount.as_ref()))));
-
-        words.push("--".into());
-        words.extend(command.iter().map(|word| shell_word(word.as_ref())));
-        words.join(" ")
+        command_with(self.arguments, self.program.name.as_deref(), source)
     }
+}
+
+/// Returns the flags that another search needs beside its seeds and its time, each after a space.
+pub(super) fn search_flags(arguments: &Exec) -> String {
+    let mut flags = String::new();
+    flags.extend(arguments.jobs.map(|jobs| format!(" --jobs {jobs}")));
+    flags
+        .extend(arguments.shrink_time.map(|time| format!(" --shrink-time {}ms", time.as_millis())));
+    flags.extend(arguments.cores.iter().map(|path| format!(" --cores {}", shell_word(path))));
+    flags.extend(arguments.no_breakpoints.then_some(" --no-breakpoints"));
+    flags
+}
+
+/// Returns the command that runs the same programs, or `only` one of them. `source` has the flags that choose the runs.
+pub(super) fn command_with(arguments: &Exec, only: Option<&str>, source: &str) -> String {
+    // Every field is named, so that a new flag cannot be dropped.
+    let Exec {
+        seed: _,
+        seeds: _,
+        time: _,
+        jobs: _,
+        shrink_time: _,
+        stalls: _,
+        only: _,
+        no_breakpoints: _,
+        env,
+        read_only,
+        timeout,
+        disk,
+        memory,
+        calls: _,
+        cores: _,
+        verbose: _,
+        image,
+        mount,
+        entrypoint,
+        user,
+        workdir,
+        command,
+    } = arguments;
+
+    let mut words = vec![format!("orrery-sim exec {source}")];
+    words.extend(only.map(|name| format!("--only {}", shell_word(name.as_ref()))));
+    words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
+    words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
+    words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
+    words.extend(disk.map(|bytes| format!("--disk {bytes}")));
+    words.extend(memory.map(|bytes| format!("--memory {bytes}")));
+
+    let options =
+        [("image", image), ("entrypoint", entrypoint), ("user", user), ("workdir", workdir)];
+    for (flag, value) in options {
+        words.extend(value.iter().map(|value| format!("--{flag} {}", shell_word(value.as_ref()))));
+    }
+    words.extend(mount.iter().map(|mount| format!("--mount {}", shell_word(mount.as_ref()))));
+
+    words.push("--".into());
+    words.extend(command.iter().map(|word| shell_word(word.as_ref())));
+    words.join(" ")
 }
 
 /// Creates a directory if it is missing, with the tag that keeps later runs from copying it.

@@ -53,12 +53,12 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     let suite = Suite::prepare(arguments)?;
 
     let is_search = arguments.seeds.is_some() || arguments.time.is_some();
-    let ending = if is_search {
+    let code = if is_search {
         search(arguments, &suite, seeds)?
     } else {
-        run_once(arguments, &suite, &schedule)?
+        suite.exit_code(&run_once(arguments, &suite, &schedule)?)
     };
-    Ok(suite.exit_code(&ending).into())
+    Ok(code.into())
 }
 
 /// Runs the programs until one fails, and returns the ending of the last.

@@ -5,15 +5,18 @@ use std::{
     time::Instant,
 };
 
-use harness::low_level::text::count;
+use harness::{
+    interrupt::{self, Signal},
+    low_level::text::count,
+};
 
 use super::{
-    failure::Failure,
+    failure::{Failure, command_with, search_flags},
     input::RecordedInput,
     printer::{BROKEN_PIPE, Printer, remark},
     runner::{NO_TEST, Tally},
     suite::{Program, Suite},
-    workers::Workers,
+    workers::{Next, Workers},
 };
 use crate::{
     cli::arguments::Exec,
@@ -34,6 +37,7 @@ enum Outcome {
     /// They have passed, as far as the time has allowed. These programs have tests.
     Passed(Vec<Program>),
     Failed(Ending),
+    Interrupted(Signal),
 }
 
 struct Search<'a> {
@@ -56,12 +60,13 @@ pub(super) fn seeds_of(arguments: &Exec) -> Result<RangeInclusive<u64>, String> 
     Ok(arguments.seed..=last)
 }
 
-/// Runs seeds until one fails, and returns the ending of the last run.
+/// Runs seeds until one fails, and returns the exit code.
 pub(super) fn search(
     arguments: &Exec,
     suite: &Suite,
     seeds: RangeInclusive<u64>,
-) -> Result<Ending, String> {
+) -> Result<u8, String> {
+    let _signals = interrupt::catch_signals();
     let mut search = Search {
         arguments,
         suite,
@@ -85,7 +90,11 @@ pub(super) fn search(
 
     let programs = match outcome {
         Outcome::Passed(programs) => programs,
-        Outcome::Failed(ending) => return Ok(ending),
+        Outcome::Failed(ending) => return Ok(suite.exit_code(&ending)),
+        Outcome::Interrupted(signal) => {
+            search.report_interruption(signal);
+            return Ok(signal.exit_code());
+        }
     };
     if suite.programs.len() > 1 {
         let all = count(suite.programs.len(), "test program");
@@ -93,7 +102,7 @@ pub(super) fn search(
     }
     remark(&format!("threads have stalled at {}", count(search.places.len(), "place")));
     remark(&format!("{} passed", count(search.passed, "seed")));
-    Ok(Ending::Exited(0))
+    Ok(0)
 }
 
 impl Search<'_> {
@@ -116,9 +125,10 @@ impl Search<'_> {
                     self.printer.pass_on(event)
                 })?;
                 let run = match passed_on {
-                    Ok(run) => run,
-                    Err(BROKEN_PIPE) => return Ok(Outcome::Failed(BROKEN_PIPE)),
-                    Err(ending) => {
+                    Next::Run(run) => *run,
+                    Next::Interrupted(signal) => return Ok(Outcome::Interrupted(signal)),
+                    Next::Stopped(BROKEN_PIPE) => return Ok(Outcome::Failed(BROKEN_PIPE)),
+                    Next::Stopped(ending) => {
                         remark(&format!("seed {seed} failed: {ending}"));
                         return Ok(Outcome::Failed(ending));
                     }
@@ -179,6 +189,27 @@ impl Search<'_> {
             let seconds = self.started.elapsed().as_secs();
             format!("{} so far, in {seconds} s", count(self.passed, "seed"))
         });
+    }
+
+    /// Prints the results so far, and the command that runs the seeds and the time that are left.
+    fn report_interruption(&self, signal: Signal) {
+        let Exec { seed, seeds, time, only, .. } = self.arguments;
+        let mut flags = format!("--seed {}", seed + self.passed);
+        flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - self.passed)));
+        flags.extend(time.map(|limit| {
+            format!(" --time {}s", limit.saturating_sub(self.started.elapsed()).as_secs().max(1))
+        }));
+        flags += &search_flags(self.arguments);
+
+        remark(&format!("threads have stalled at {}", count(self.places.len(), "place")));
+        remark(&format!(
+            "interrupted by {signal} after {} passed, so there is no verdict",
+            count(self.passed, "seed")
+        ));
+        remark(&format!(
+            "continue with: {}",
+            command_with(self.arguments, only.as_deref(), &flags)
+        ));
     }
 
     fn report(&self, program: &Program, run: &Run) {

@@ -4,10 +4,13 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     },
-    thread,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
+
+use harness::interrupt::{self, Signal};
 
 use super::input::RecordedInput;
 use crate::{
@@ -23,6 +26,19 @@ use crate::{
 const MAX_MESSAGES: usize = 1_024;
 const MAX_PIECE_BYTES: usize = 16 << 10;
 
+/// The interval at which a waiting search polls for a signal, and for the end of its workers.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time for which an interrupted search waits for its workers to end their programs.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The end of the wait for a run.
+pub(super) enum Next {
+    Run(Box<Run>),
+    /// The sink has stopped the run with this ending.
+    Stopped(Ending),
+    Interrupted(Signal),
+}
+
 enum Message {
     Event(Event),
     End(Box<Result<Run, String>>),
@@ -32,6 +48,7 @@ enum Message {
 pub(super) struct Workers {
     /// The workers take the runs in turn.
     queues: Vec<Receiver<Message>>,
+    threads: Vec<JoinHandle<()>>,
     next: usize,
     is_cancelled: Arc<AtomicBool>,
 }
@@ -44,7 +61,8 @@ impl Workers {
         observation: &Observation,
         input: &RecordedInput,
     ) -> Result<Self, String> {
-        let mut workers = Self { queues: Vec::new(), next: 0, is_cancelled: Arc::default() };
+        let mut workers =
+            Self { queues: Vec::new(), threads: Vec::new(), next: 0, is_cancelled: Arc::default() };
         let observation =
             Observation { is_cancelled: workers.is_cancelled.clone(), ..observation.clone() };
 
@@ -68,28 +86,52 @@ impl Workers {
                     }
                 }
             };
-            thread::Builder::new()
+            let thread = thread::Builder::new()
                 .spawn(work)
                 .map_err(|error| format!("cannot start a thread: {error}; lower --jobs"))?;
             workers.queues.push(receiver);
+            workers.threads.push(thread);
         }
         Ok(workers)
     }
 
-    /// Passes on the events of the next run, and returns that. The inner error is the ending with which the sink has stopped it.
-    pub(super) fn next_run(&mut self, sink: Sink<'_>) -> Result<Result<Run, Ending>, String> {
+    /// Passes on the events of the next run, and returns that. After a signal, no run may follow.
+    pub(super) fn next_run(&mut self, sink: Sink<'_>) -> Result<Next, String> {
         let queue = &self.queues[self.next];
         self.next = (self.next + 1) % self.queues.len();
 
-        loop {
-            match queue.recv().expect("a worker ends only after a failure or its last run") {
-                Message::End(run) => return (*run).map(Ok),
-                Message::Event(event) => {
+        let next = loop {
+            match queue.recv_timeout(POLL_INTERVAL) {
+                Ok(Message::End(run)) => break run.map(|run| Next::Run(Box::new(run))),
+                Ok(Message::Event(event)) => {
                     if let Err(ending) = sink(event) {
-                        return Ok(Err(ending));
+                        break Ok(Next::Stopped(ending));
                     }
                 }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => {
+                    unreachable!("a worker ends only after a failure or its last run")
+                }
             }
+            if let Some(signal) = interrupt::received() {
+                break Ok(Next::Interrupted(signal));
+            }
+        };
+
+        // The signal may also have reached the programs or the reader of our output, so it outranks any other end.
+        let Some(signal) = interrupt::received() else { return next };
+        self.stop();
+        Ok(Next::Interrupted(signal))
+    }
+
+    /// Cancels the runs, and gives them a moment to end their programs.
+    fn stop(&mut self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+        self.queues.clear();
+
+        let began = Instant::now();
+        while !self.threads.iter().all(JoinHandle::is_finished) && began.elapsed() < STOP_TIMEOUT {
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

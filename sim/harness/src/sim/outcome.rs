@@ -1,0 +1,244 @@
+//! The outcome of a command: its text or JSON, its exit code, and the command that continues it after a signal.
+
+use std::{ffi::OsString, iter::once, path::PathBuf, process::ExitCode, time::Duration};
+
+use serde_json::{Value, json};
+
+use super::{junit, replay::Printed, simulation::Simulation, summary::Summary};
+use crate::{
+    explore::report,
+    node::checks::CONFIGURATION,
+    util::{
+        interrupt::{self, Signal},
+        text::{self, count},
+    },
+    verdict::failure::{Failure, quoted},
+};
+
+pub(super) enum Outcome {
+    Printed(Printed),
+    /// A failed check, or a mistake in the options.
+    Failed(Box<Failure>),
+    Interrupted(Box<Interruption>),
+    /// The outcome of shards that have run fewer seeds than their sweep has, because their time has ended.
+    OutOfTime {
+        outcome: Box<Outcome>,
+        ran: u64,
+        planned: u64,
+    },
+}
+
+impl From<Result<Printed, Box<Failure>>> for Outcome {
+    fn from(result: Result<Printed, Box<Failure>>) -> Self {
+        result.map_or_else(Self::Failed, Self::Printed)
+    }
+}
+
+/// A command that a signal has kept from its verdict.
+#[derive(Clone)]
+pub(super) struct Interruption {
+    pub(super) signal: Signal,
+    /// The seeds that have run.
+    pub(super) summary: Summary,
+    /// The command that continues it.
+    pub(super) next_command: String,
+}
+
+impl Interruption {
+    /// Describes a command that has no results yet, so that the same words continue it.
+    pub(super) fn at_start(signal: Signal, words: &[OsString]) -> Self {
+        let summary =
+            Summary { regressions: 0, swept: Default::default(), not_checked: Vec::new() };
+        Self { signal, summary, next_command: with_flags(words, &[]) }
+    }
+
+    pub(super) fn headline(&self) -> String {
+        let seeds = count(self.summary.swept.seeds, "seed");
+        format!("INTERRUPTED by {} after {seeds}, so there is no verdict", self.signal)
+    }
+
+    fn text(&self) -> String {
+        let swept = &self.summary.swept;
+        let results = match swept.failed.first() {
+            // Only a shard has no verdict after a failure.
+            Some(first) => format!(
+                "\n{} failed so far; the first is seed {}: {}",
+                count(swept.failed.len(), "seed"),
+                first.seed,
+                first.violation
+            ),
+            None if swept.seeds > 0 => format!("\n{}", self.summary),
+            None => String::new(),
+        };
+        format!("{}{results}\ncontinue  {}", self.headline(), self.next_command)
+    }
+
+    fn json(&self) -> Value {
+        let mut json = report::json(&self.summary.swept, &[], "interrupted");
+        json["not_checked"] = json!(self.summary.not_checked);
+        json["signal"] = json!(self.signal.to_string());
+        json["continue"] = json!(self.next_command);
+        json
+    }
+}
+
+/// An outcome, ready to print.
+struct Rendered {
+    text: String,
+    json: Value,
+    exit_code: u8,
+}
+
+impl Rendered {
+    /// Adds a line at the end, but before the commands, which stay the last lines.
+    fn add_line(&mut self, line: &str) {
+        let last_command =
+            ["\nreplay    ", "\ncontinue  "].iter().find_map(|label| self.text.rfind(label));
+        self.text.insert_str(last_command.unwrap_or(self.text.len()), &format!("\n{line}"));
+    }
+}
+
+impl Outcome {
+    pub(super) fn junit(&self, name: &str, duration: Duration) -> String {
+        match self {
+            Self::Printed(printed) => junit::report(name, Ok(&printed.text), duration),
+            Self::Failed(failure) => junit::report(name, Err(failure), duration),
+            Self::Interrupted(interruption) => {
+                junit::interrupted(name, &interruption.text(), duration)
+            }
+            Self::OutOfTime { outcome, .. } => outcome.junit(name, duration),
+        }
+    }
+}
+
+impl Simulation {
+    /// Prints an outcome, and returns its exit code.
+    pub(super) fn print(&self, outcome: Outcome, is_json: bool) -> ExitCode {
+        let mut rendered = match self.render(outcome) {
+            Ok(rendered) => rendered,
+            Err(error) => {
+                text::print_stderr(&format!("error: {error}"));
+                return ExitCode::from(2);
+            }
+        };
+
+        if let Some(page) = self.sweep_page.as_ref().filter(|page| page.exists()) {
+            rendered.add_line(&format!("sweep     {}", page.display()));
+            rendered.json["sweep_report"] = json!(page.to_string_lossy());
+        }
+
+        // Ctrl-C also ends the reader of a pipe.
+        let output = if is_json { format!("{:#}", rendered.json) } else { rendered.text };
+        if text::print(&output).is_err() && interrupt::received().is_none() {
+            return ExitCode::from(2);
+        }
+        ExitCode::from(rendered.exit_code)
+    }
+
+    /// The error is a mistake in the options.
+    fn render(&self, outcome: Outcome) -> Result<Rendered, String> {
+        match outcome {
+            Outcome::Printed(Printed { text, json, passed }) => {
+                Ok(Rendered { text, json, exit_code: u8::from(!passed) })
+            }
+            Outcome::Failed(failure) if failure.violation.property == CONFIGURATION => {
+                Err(failure.violation.what)
+            }
+            Outcome::Failed(failure) => Ok(self.render_failure(&failure)),
+            Outcome::Interrupted(interruption) => Ok(Rendered {
+                text: interruption.text(),
+                json: interruption.json(),
+                exit_code: interruption.signal.exit_code(),
+            }),
+            Outcome::OutOfTime { outcome, ran, planned } => {
+                let line =
+                    format!("{ran} of {} ran within the time budget", count(planned, "seed"));
+                let mut rendered =
+                    self.render(*outcome).map_err(|error| format!("{error}\n{line}"))?;
+                rendered.text.insert_str(0, &format!("{line}\n"));
+                rendered.json["seeds"] = json!(ran);
+                rendered.json["planned_seeds"] = json!(planned);
+                Ok(rendered)
+            }
+        }
+    }
+
+    /// After a signal, each failure's scenario may still shrink.
+    fn render_failure(&self, failure: &Failure) -> Rendered {
+        let mut text = failure.to_string();
+        let mut json = failure_json(failure);
+
+        if let Some(signal) = interrupt::received() {
+            let scenarios =
+                once(failure).chain(&failure.others).filter_map(|each| each.scenario.as_deref());
+            let commands: Vec<_> =
+                scenarios.filter_map(|path| self.output.shrink_command(path)).collect();
+
+            text.insert_str(0, &format!("INTERRUPTED by {signal} after a failure\n"));
+            text.extend(commands.iter().map(|command| format!("\ncontinue  {command}")));
+            json["signal"] = json!(signal.to_string());
+            json["continue"] = json!((!commands.is_empty()).then(|| commands.join("; ")));
+        }
+        Rendered { text, json, exit_code: 1 }
+    }
+}
+
+fn failure_json(failure: &Failure) -> Value {
+    let Failure { violation, seed, scenario, report, replay, others, .. } = failure;
+    let path =
+        |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+    json!({
+        "verdict": "failed",
+        "seed": seed,
+        "violation": { "property": violation.property, "also": violation.also, "what": violation.what, "key": violation.key },
+        "scenario": path(scenario),
+        "report": path(report),
+        "replay": replay,
+        "failed_seeds": failure.failed_seeds,
+        "swept_seeds": failure.swept_seeds,
+        "others": others.iter().map(failure_json).collect::<Vec<_>>(),
+    })
+}
+
+/// Returns a command for a shell, with these flags in place of any of the same names. A switch has no value.
+pub(super) fn with_flags(words: &[OsString], flags: &[(&str, Option<String>)]) -> String {
+    let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    let (options, operands) =
+        words.split_at(words.iter().position(|word| word == "--").unwrap_or(words.len()));
+
+    let mut kept = Vec::new();
+    let mut rest = options.iter();
+    while let Some(word) = rest.next() {
+        let name = word.split_once('=').map_or(word.as_str(), |(name, _)| name);
+        match flags.iter().find(|(flag, _)| *flag == name) {
+            // Its value is the next word.
+            Some((_, Some(_))) if name == word => _ = rest.next(),
+            Some(_) => {}
+            None => kept.push(word.as_str()),
+        }
+    }
+
+    for (flag, value) in flags {
+        kept.push(flag);
+        kept.extend(value.as_deref());
+    }
+    kept.extend(operands.iter().map(String::as_str));
+    Vec::from_iter(kept.into_iter().map(quoted)).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_flags_replace_both_spellings_and_precede_the_operands() {
+        let words =
+            ["sim", "--from=3", "--resume", "--json", "--seeds", "9", "--", "--seeds", "a b"];
+        let flags =
+            [("--from", Some("5".into())), ("--seeds", Some("7".into())), ("--resume", None)];
+        assert_eq!(
+            with_flags(&words.map(OsString::from), &flags),
+            "sim --json --from 5 --seeds 7 --resume -- --seeds 'a b'"
+        );
+    }
+}
