@@ -4,6 +4,7 @@ pub mod clock;
 pub(crate) mod disks;
 pub mod fault;
 pub(crate) mod fault_table;
+pub(crate) mod fault_titles;
 pub(crate) mod network;
 pub mod plan;
 pub mod scenario;

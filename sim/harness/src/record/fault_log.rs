@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use crate::input::fault_table::POWER_FAILURE;
+use crate::input::fault_titles::POWER_FAILURE;
 
 /// The name of a downtime that no crash has caused.
 pub(crate) const EXIT: &str = "exit";

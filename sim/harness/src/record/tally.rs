@@ -9,9 +9,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::input::{
-    fault::FaultName,
-    fault_table::{FaultType, title_of},
-    network::MessageCounter,
+    fault::FaultName, fault_table::FaultType, fault_titles::title_of, network::MessageCounter,
     scenario::StoryStyle,
 };
 

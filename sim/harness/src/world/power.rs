@@ -4,7 +4,7 @@ use crate::{
     events::{annotation::Annotation, log::Event, trace::StepCause},
     input::{
         clock::NodeClock,
-        fault_table::{KILL, POWER_FAILURE},
+        fault_titles::{KILL, POWER_FAILURE},
         scenario::Setup as _,
     },
     interface::system::Effects,

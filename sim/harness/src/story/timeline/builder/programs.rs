@@ -9,7 +9,7 @@ use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     input::{
         fault::FaultKind,
-        fault_table::{KILL, POWER_FAILURE},
+        fault_titles::{KILL, POWER_FAILURE},
         network::Fate,
         plan::{PlannedKind, SiteEffect},
         scenario::StoryStyle,
