@@ -57,6 +57,10 @@ fn register_bug_is_found_reported_and_replayed_exactly() {
 
     // The scenario also replays from its serialized form.
     let parsed = Scenario::parse(&scenario.text()).unwrap();
+    let lines = scenario.text();
+    let lines =
+        lines.lines().filter(|line| line.contains("(client: ") && line.contains("action: "));
+    assert_eq!(lines.count(), scenario.operations.len(), "each operation has one line");
     let again = run_buggy(&parsed, true);
     assert_eq!((again.text, again.hash), (verdict.text, verdict.hash));
 

@@ -21,7 +21,7 @@ use super::{
     fault::FaultName,
     network::Sent,
     scenario::{
-        Action, AdminOperation, Scenario, ScenarioError, Setup, check_each, location,
+        Action, AdminOperation, Scenario, ScenarioError, Setup, check_each, layout, location,
         parse_checked,
         validation::{MAX_US, Validation, invalid_field, within},
     },
@@ -205,8 +205,7 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Plan
         if !self.is_extended() {
             return self.scenario.text();
         }
-        let config = ron::ser::PrettyConfig::new().depth_limit(3);
-        ron::ser::to_string_pretty(self, config).expect("a plan is plain data")
+        layout::pretty(self, layout::DEPTH)
     }
 
     /// Validates the plan: the nodes that it refers to must exist, and its numbers must be in range.

@@ -1,5 +1,6 @@
 //! Scenarios: the complete input of a run, as a value and as an editable RON file.
 
+pub(crate) mod layout;
 pub mod location;
 pub mod script;
 pub mod validation;
@@ -294,10 +295,11 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
         parse_checked(text, Self::check)
     }
 
-    /// Serializes the scenario in the format that [`Scenario::parse`] reads.
+    /// Serializes the scenario in the format that [`Scenario::parse`] reads. Each operation and each fault has one line.
     pub fn text(&self) -> String {
-        let config = ron::ser::PrettyConfig::new().depth_limit(3);
-        ron::ser::to_string_pretty(self, config).expect("a scenario is plain data")
+        let text = layout::pretty(self, layout::DEPTH);
+        let text = layout::with_list(&text, "operations", &self.operations);
+        layout::with_list(&text, "faults", &self.faults)
     }
 
     /// Validates the scenario: the nodes and operations that it refers to must exist, and its numbers must be in range.
