@@ -5,17 +5,18 @@
 
 use std::{
     collections::BTreeMap,
+    ffi::OsString,
     fs::{self, File},
     io::{self, Read as _},
 };
 
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     input::plan::{FileHashes, SavedRun},
     node::{adapter::Adapter, scenario::Plan},
     platform::kernel::REVISION,
-    record::host_reads::HostReads,
+    record::host_reads::{HostReads, hash_of_names},
     run::Verdict,
     util::text::{count, one_line},
 };
@@ -24,6 +25,8 @@ use crate::{
 const MAX_HASHED_BYTES: u64 = 64 << 20;
 /// The maximum number of files that a replay names.
 const MAX_NAMED_FILES: usize = 10;
+/// The maximum number of sentences on differences after a story.
+const MAX_STORY_LINES: usize = 3;
 /// The number of characters of a failure's first line that a scenario keeps.
 const MAX_WHAT_CHARS: usize = 200;
 
@@ -45,8 +48,10 @@ pub(crate) fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
     });
 
     let mut files = FileHashes::new();
-    for path in plan.cluster.host_reads.iter().flat_map(HostReads::paths) {
-        if let (Some((directory, name)), Ok(hash)) = (path.rsplit_once('/'), hash_of(&path)) {
+    let reads = plan.cluster.host_reads.clone().unwrap_or_default();
+    for path in reads.paths() {
+        if let (Some((directory, name)), Ok(hash)) = (path.rsplit_once('/'), hash_of(&path, &reads))
+        {
             files.entry(format!("{directory}/")).or_default().insert(name.into(), hash);
         }
     }
@@ -58,12 +63,14 @@ fn log_hash(verdict: &Verdict<Adapter>) -> String {
 }
 
 /// Hashes the content of a file, or the names in a directory.
-fn hash_of(path: &str) -> io::Result<String> {
+fn hash_of(shown: &str, reads: &HostReads) -> io::Result<String> {
+    let path = &reads.real_path(shown);
     let metadata = fs::metadata(path)?;
-    let hash = if metadata.is_dir() {
-        // A sum does not depend on the host's order.
+    let hash = if let Some(listing) = reads.listing(shown) {
+        listing
+    } else if metadata.is_dir() {
         let names = fs::read_dir(path)?.flatten().map(|entry| entry.file_name());
-        names.map(|name| xxh3_64(name.as_encoded_bytes())).fold(0, u64::wrapping_add)
+        hash_of_names(names.map(OsString::into_encoded_bytes))
     } else if metadata.is_file() {
         let mut bytes = Vec::new();
         File::open(path)?.take(metadata.len().min(MAX_HASHED_BYTES)).read_to_end(&mut bytes)?;
@@ -102,12 +109,21 @@ pub(crate) fn differences(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<String
         "This run differs from the saved one, which had the log hash {} and failed {failure}.",
         one_line(&saved.log_hash)
     )];
-    lines.extend(changed_files(plan));
     if plan.cluster.revision != REVISION {
         lines.push("The simulated Linux has changed since the scenario's revision.".into());
     }
+    lines.extend(changed_files(plan));
     if lines.len() == 1 && changed_programs(plan).is_empty() {
         lines.push("No recorded file has changed; the scenario, the test's options, the processor or the simulator may have.".into());
+    }
+    lines
+}
+
+/// Shortens a list of differences for a story.
+pub(crate) fn summarized(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > MAX_STORY_LINES {
+        lines.truncate(MAX_STORY_LINES - 1);
+        lines.push("There are further differences, which `replay --json` lists.".into());
     }
     lines
 }
@@ -144,24 +160,29 @@ fn changed_files(plan: &Plan) -> Vec<String> {
     for (directory, files) in &plan.extension.host_files {
         saved.extend(files.iter().map(|(name, hash)| (format!("{directory}{name}"), hash)));
     }
-    let describe = |path: &str, change: &str| match path.strip_suffix("/.") {
-        Some(directory) => one_line(&format!("The host's directory {directory}/ {change}.")),
-        None => one_line(&format!("The host's file {path} {change}.")),
+    let reads = plan.cluster.host_reads.clone().unwrap_or_default();
+    let describe = |path: &str, change: &str| {
+        let path = reads.real_path(path);
+        match path.strip_suffix("/.") {
+            Some(directory) => one_line(&format!("The host's directory {directory}/ {change}.")),
+            None => one_line(&format!("The host's file {path} {change}.")),
+        }
     };
 
     // A changed file is a cause, and comes first. One that is read only now may also be an effect.
     let mut lines = Vec::new();
     for (path, before) in &saved {
-        match hash_of(path) {
+        match hash_of(path, &reads) {
             Ok(hash) if hash == **before => {}
             Ok(_) => lines.push(describe(path, "has changed")),
             Err(_) => lines.push(describe(path, "is gone or unreadable")),
         }
     }
-    for path in plan.cluster.host_reads.iter().flat_map(HostReads::paths) {
-        if !saved.contains_key(&path) {
-            lines.push(describe(&path, "was not read by the saved run"));
-        }
+
+    // A scenario that was written without the list says nothing about what its run has read.
+    if !saved.is_empty() {
+        let unknown = reads.paths().into_iter().filter(|path| !saved.contains_key(path));
+        lines.extend(unknown.map(|path| describe(&path, "was not read by the saved run")));
     }
 
     if lines.len() > MAX_NAMED_FILES {

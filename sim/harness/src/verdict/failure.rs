@@ -365,8 +365,9 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
         None => story(scenario, verdict, width),
     };
 
-    let differences = file.map(|_| drift::differences(scenario, verdict)).unwrap_or_default();
-    for remark in differences.into_iter().chain(drift::changed_programs(scenario)) {
+    let mut differences = file.map(|_| drift::differences(scenario, verdict)).unwrap_or_default();
+    differences.extend(drift::changed_programs(scenario));
+    for remark in drift::summarized(differences) {
         story += &text::wrapped(&remark, width, 2);
     }
     story

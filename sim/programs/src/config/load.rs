@@ -1,6 +1,6 @@
 //! Reads the file, and builds its simulation.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use harness::{Roles, Sim};
 
@@ -14,6 +14,7 @@ use super::{
     schema::{File, Workload},
 };
 use crate::{
+    host::aliases::Aliases,
     image::source::Sources,
     operations::{
         Bank, ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
@@ -72,7 +73,8 @@ fn parse(path: &Path, text: &str, allows_images: bool) -> Result<Loaded, String>
 /// Finds what the keys of the file `path` refer to.
 fn base_of(path: &Path, file: &File, allows_images: bool) -> Result<Base, String> {
     let absolute = std::path::absolute(path).map_err(|error| error.to_string())?;
-    let directory = absolute.parent().unwrap_or(&absolute).to_owned();
+    let directory = absolute.parent().unwrap_or(&absolute);
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.into());
     let relative = path.parent().unwrap_or(path);
     let sources = allows_images.then(|| Sources::new(relative, file.images.as_deref()));
 
@@ -98,7 +100,18 @@ fn base_of(path: &Path, file: &File, allows_images: bool) -> Result<Base, String
         }
         None => Project::default(),
     };
-    Ok(Base { directory, sources, excluded, project })
+
+    // The first failure creates its directory, and must replay afterwards.
+    let unlisted = Some(directory.join(saved)).filter(|path| has_only_results(path));
+    let aliases = Arc::new(Aliases::around(&directory).with_unlisted(unlisted));
+    Ok(Base { directory, aliases, sources, excluded, project })
+}
+
+/// Returns whether a directory has no file that a program might need.
+fn has_only_results(directory: &Path) -> bool {
+    let is_result = |path: &Path| path.extension().is_some_and(|it| it == "ron" || it == "html");
+    let entries = directory.read_dir().into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).all(|path| path.is_dir() || is_result(&path))
 }
 
 fn cluster(file: &File, base: &Base) -> Result<Sim<Roles>, Mistake> {

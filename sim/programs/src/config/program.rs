@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Component, Path, PathBuf},
+    sync::Arc,
 };
 
 use toml::Spanned;
@@ -13,7 +14,11 @@ use super::{
     error::Mistake,
     schema::{self, ClientProgram, Command, Cores, Disk, Memory},
 };
-use crate::{host::executable::FileSystem, image::source::Sources, program::Program};
+use crate::{
+    host::{aliases::Aliases, executable::FileSystem},
+    image::source::Sources,
+    program::Program,
+};
 
 /// The size of an initial file, of which each node of each run has a copy.
 const MAX_FILE_MEBIBYTES: u64 = 16;
@@ -24,6 +29,7 @@ pub(super) const NO_IMAGES: &str = "no image can be read here";
 pub(super) struct Base {
     /// The absolute directory of the file, to which its paths are relative.
     pub(super) directory: PathBuf,
+    pub(super) aliases: Arc<Aliases>,
     /// Without this, it may name no image.
     pub(super) sources: Option<Sources>,
     /// The paths that no mount shows.
@@ -132,7 +138,9 @@ impl Base {
 
     fn host_program(&self, command: Option<&Spanned<Command>>) -> Program {
         let words = command.map(|command| self.words(command.get_ref(), FileSystem::Host));
-        words.map_or_else(Program::idle, |words| Program::new(&words[0]).args(&words[1..]))
+        let program =
+            words.map_or_else(Program::idle, |words| Program::new(&words[0]).args(&words[1..]));
+        program.with_aliases(&self.aliases)
     }
 
     fn with_texts(
@@ -218,8 +226,27 @@ impl Base {
 
     /// Replaces `{here}`, and leaves the other placeholders and the escaped braces to [`Program`].
     fn expand(&self, text: &str) -> String {
-        let here = self.directory.to_string_lossy().replace('{', "{{");
-        Vec::from_iter(text.split("{{").map(|part| part.replace("{here}", &here))).join("{{")
+        let expand_part = |part: &str| {
+            let mut pieces = part.split("{here}");
+            let start = pieces.next().unwrap_or_default().to_owned();
+            pieces.fold(start, |expanded, rest| expanded + &self.here_before(rest))
+        };
+        text.split("{{").map(expand_part).collect::<Vec<_>>().join("{{")
+    }
+
+    /// Returns the path at which a node sees the file's directory, followed by a text.
+    fn here_before(&self, mut rest: &str) -> String {
+        // A program may drop each `..` without asking the kernel, and an alias has another parent than its directory.
+        let mut directory = self.directory.as_path();
+        while let Some(parent) = directory.parent()
+            && rest.starts_with("/../")
+        {
+            directory = parent;
+            rest = &rest["/..".len()..];
+        }
+
+        let shown = self.aliases.shown(&directory.to_string_lossy());
+        shown.trim_end_matches('/').replace('{', "{{") + rest
     }
 
     fn read(&self, path: &Path) -> std::io::Result<Vec<u8>> {

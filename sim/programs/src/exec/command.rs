@@ -2,6 +2,7 @@
 
 use std::{
     cell::RefCell,
+    collections::BTreeMap,
     fs::File,
     io::{Cursor, Read as _},
     path::{Component, Path, PathBuf},
@@ -21,6 +22,7 @@ use super::{
 };
 use crate::{
     host::{
+        aliases::Aliases,
         directory_copy::{DirectoryCopy, Source, canonical},
         executable::Executable,
     },
@@ -44,6 +46,8 @@ pub struct Command {
     /// With this, it runs in an image, unless that has not been found.
     image: Option<Result<Settings, String>>,
     recipe: Recipe,
+    /// The variables that may hold paths of the host. Those of the recipe take precedence.
+    path_variables: BTreeMap<String, String>,
     input: Arc<[u8]>,
     directory: Option<PathBuf>,
     read_only: Vec<PathBuf>,
@@ -60,6 +64,7 @@ impl Command {
             program: program.as_ref().into(),
             image: None,
             recipe: Recipe::default(),
+            path_variables: BTreeMap::new(),
             input: Arc::default(),
             directory: None,
             read_only: Vec::new(),
@@ -94,6 +99,12 @@ impl Command {
         self
     }
 
+    /// Sets a variable of a test runner. The command sees the paths in it at their aliases.
+    pub(crate) fn path_variable(mut self, name: impl Into<String>, value: String) -> Self {
+        self.path_variables.insert(name.into(), value);
+        self
+    }
+
     /// Sets its standard input. Default: empty.
     pub fn input(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.input = bytes.into().into();
@@ -105,7 +116,7 @@ impl Command {
     /// `.git`, `node_modules`, virtual environments and build directories with a `CACHEDIR.TAG` are
     /// [read-only](Self::read_only). Hidden directories with that tag are left out.
     ///
-    /// A directory of more than 3,000 entries or 128 MiB is not copied. The command then runs at the directory's own path, where
+    /// A directory of more than 3,000 entries or 128 MiB is not copied. The command then runs in the directory itself, where
     /// each change goes to a copy of the file in memory.
     pub fn directory(mut self, path: impl AsRef<Path>) -> Self {
         self.directory = Some(path.as_ref().into());
@@ -118,7 +129,7 @@ impl Command {
         self
     }
 
-    /// Runs it at the real path of its directory, from `start`, which is absolute or relative to that.
+    /// Runs it in its directory itself, from `start`, which is absolute or relative to that.
     pub(crate) fn in_place(mut self, start: impl AsRef<Path>) -> Self {
         self.in_place_start = Some(start.as_ref().into());
         self
@@ -279,6 +290,13 @@ impl Command {
         let on_host = base.map_or_else(|| self.program.clone(), |base| base.join(&self.program));
         let executable = Executable::find(&on_host)?.path;
 
+        let aliases = Aliases::around(self.directory.as_deref().unwrap_or(".".as_ref()));
+        job.recipe.aliases = Arc::new(aliases.with_outputs_of(executable.as_ref()));
+        for (name, paths) in &self.path_variables {
+            let value = literal(&job.recipe.aliases.shown_list(paths));
+            job.recipe.environment.entry(name.clone()).or_insert(value);
+        }
+
         job.recipe.executable = Some(executable.clone());
         match &self.directory {
             Some(directory) => self.add_directory(job, directory, executable.as_ref())?,
@@ -318,7 +336,7 @@ impl Command {
             }
         }
 
-        match DirectoryCopy::of(&source) {
+        match DirectoryCopy::of(&source, &job.recipe.aliases) {
             Ok(copy) => job.copy = copy,
             Err(error) => {
                 job.copy_failure = Some(error.to_string());

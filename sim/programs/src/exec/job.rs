@@ -145,6 +145,7 @@ impl Job {
     /// Adds the files of the host that the command sees, and the place at which it starts.
     fn add_files(&self, launch: &mut Launch) {
         let program = launch.program.as_mut().expect("a command has a program");
+        let shown = |path: &String| self.recipe.aliases.shown(path);
         launch.host_paths.extend(self.copy.shown.iter().filter_map(|path| temporary_entry(path)));
 
         if let Some(copied) = &self.copied_program {
@@ -153,10 +154,10 @@ impl Job {
         }
 
         if let Some(project) = &self.project {
-            program.directory = Some(project.start.clone());
-            launch.host_paths.extend_from_slice(&project.roots);
-            launch.hidden.extend_from_slice(&project.hidden);
-            launch.read_only.extend_from_slice(&project.read_only);
+            program.directory = Some(shown(&project.start));
+            launch.host_paths.extend(project.roots.iter().map(shown));
+            launch.hidden.extend(project.hidden.iter().map(shown));
+            launch.read_only.extend(project.read_only.iter().map(shown));
         }
     }
 

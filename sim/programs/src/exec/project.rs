@@ -1,6 +1,6 @@
 //! A project of the host in which a command runs in place.
 //!
-//! The command sees the project at its real path, so the paths that a build or an installation has recorded stay right, and its
+//! The command sees the project at its [alias](crate::host::aliases), to which the paths that a build has recorded lead too, and its
 //! size costs nothing. A file moves to the node's memory when the command first changes it.
 
 use std::{collections::BTreeSet, path::Path};
@@ -8,20 +8,18 @@ use std::{collections::BTreeSet, path::Path};
 use harness::guest::ROOT;
 
 use crate::{
-    host::directory_copy::{Source, children, is_cache, is_left_out, text_of},
+    host::{
+        aliases::{can_be_overlaid, top_of_project},
+        directory_copy::{Source, children, text_of},
+        generated::{is_cache, is_left_out},
+    },
     launch::recipe::temporary_entry,
-    supervision::TEMPORARY_DIRECTORIES,
 };
 
 /// The directory of saved stalls. No run sees it, or saving a failure would change the run that is to repeat it.
 pub(crate) const SAVE_DIRECTORY: &str = ".orrery-sim";
-/// The entries that mark the top of a project, or of one of its packages.
-const MARKERS: [&str; 6] =
-    [".git", "Cargo.toml", "go.mod", "go.work", "package.json", "pyproject.toml"];
-/// The directories in which a node has made-up files.
-const SYSTEM_DIRECTORIES: [&str; 4] = ["/dev", "/etc", "/proc", "/sys"];
 
-/// All its paths are absolute.
+/// All its paths are absolute, and those of the host.
 pub(crate) struct Project {
     pub(super) start: String,
     /// The directories in which the command may make changes.
@@ -75,19 +73,7 @@ fn top_of(directory: &Path) -> Result<String, String> {
         return Ok(entry);
     }
 
-    let is_marked = |path: &&Path| MARKERS.iter().any(|name| path.join(name).exists());
-    let ancestors = directory.ancestors().take_while(|path| can_be_overlaid(path));
-    text_of(ancestors.filter(is_marked).last().unwrap_or(directory))
-}
-
-fn can_be_overlaid(directory: &Path) -> bool {
-    let holds = |path: &&str| Path::new(path).starts_with(directory);
-    let is_within = |path: &&str| directory.starts_with(path);
-
-    if TEMPORARY_DIRECTORIES.iter().any(holds) {
-        return false;
-    }
-    TEMPORARY_DIRECTORIES.iter().any(is_within) || !SYSTEM_DIRECTORIES.iter().any(is_within)
+    text_of(top_of_project(directory))
 }
 
 #[cfg(test)]

@@ -6,17 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::file_tree::{Content, FileTree};
+use super::{
+    aliases::Aliases,
+    file_tree::{Content, FileTree},
+    generated::{is_left_out, is_read_in_place},
+};
 
 /// The limits of a copy. They leave the command a good part of a node's disk.
 const MAX_ENTRIES: usize = 3_000;
 const MAX_MEBIBYTES: u64 = 128;
-
-/// The file that marks a cache, such as cargo's `target`, and the one that marks a virtual environment of Python.
-const CACHE_TAG: &str = "CACHEDIR.TAG";
-const ENVIRONMENT_TAG: &str = "pyvenv.cfg";
-/// Other directories that are large, and that a test only reads.
-const READ_ONLY_NAMES: [&str; 2] = [".git", "node_modules"];
 
 #[derive(Debug, Default)]
 pub(crate) struct DirectoryCopy {
@@ -76,12 +74,14 @@ impl Source {
 }
 
 impl DirectoryCopy {
-    /// Reads a directory. The paths of `read_only` are relative to it.
-    pub(crate) fn read(directory: &Path, read_only: &[PathBuf]) -> Result<Self, String> {
-        Self::of(&Source::resolve(directory, read_only)?).map_err(CopyError::with_advice)
+    pub(crate) fn read(directory: &Path, aliases: &Aliases) -> Result<Self, String> {
+        Self::of(&Source::resolve(directory, &[])?, aliases).map_err(CopyError::with_advice)
     }
 
-    pub(crate) fn of(Source { root, read_only }: &Source) -> Result<Self, CopyError> {
+    pub(crate) fn of(
+        Source { root, read_only }: &Source,
+        aliases: &Aliases,
+    ) -> Result<Self, CopyError> {
         let mut copy = Self { shown: vec![text_of(root)?], ..Self::default() };
         let mut pending = children(root)?;
         while let Some(source) = pending.pop() {
@@ -90,12 +90,11 @@ impl DirectoryCopy {
             let metadata = source.symlink_metadata().map_err(unreadable)?;
 
             let content = if metadata.is_symlink() {
-                Content::Link(text_of(&source.read_link().map_err(unreadable)?)?)
+                Content::Link(aliases.shown(&text_of(&source.read_link().map_err(unreadable)?)?))
             } else if read_only.contains(&source) || is_read_in_place(&source) {
                 copy.shown.push(text_of(&source)?);
-
-                Content::Link(text_of(&source)?)
-            } else if is_left_out(&source) {
+                Content::Link(aliases.shown(&text_of(&source)?))
+            } else if is_left_out(&source) || aliases.is_unlisted(&source) {
                 continue;
             } else if metadata.is_dir() {
                 pending.extend(children(&source)?);
@@ -110,7 +109,7 @@ impl DirectoryCopy {
             };
 
             copy.check_size(root, &path)?;
-            copy.tree.add(path, mode_of(&metadata), content);
+            copy.tree.add(path, without_umask(mode_of(&metadata)), content);
         }
         Ok(copy)
     }
@@ -131,22 +130,9 @@ impl DirectoryCopy {
     }
 }
 
-/// Returns whether a path holds a repository's history, installed packages or the output of a build.
-fn is_read_in_place(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    READ_ONLY_NAMES.contains(&&*name)
-        || path.join(ENVIRONMENT_TAG).exists()
-        || (!name.starts_with('.') && is_cache(path))
-}
-
-/// Returns whether a path is a hidden cache, such as `.pytest_cache`. Its tool must be able to write it, and can do without the
-/// old one.
-pub(crate) fn is_left_out(path: &Path) -> bool {
-    is_cache(path) && !is_read_in_place(path)
-}
-
-pub(crate) fn is_cache(path: &Path) -> bool {
-    path.join(CACHE_TAG).exists()
+/// Returns a mode as the umask 022 leaves it, if it is one that the umask 002 leaves. Git records neither.
+pub(crate) fn without_umask(mode: u32) -> u32 {
+    if matches!(mode & 0o777, 0o664 | 0o775) { mode & !0o020 } else { mode }
 }
 
 pub(crate) fn canonical(path: &Path) -> Result<PathBuf, String> {

@@ -16,7 +16,10 @@ use super::{
     voidstar,
 };
 use crate::{
-    host::directory_copy::{children, is_left_out, mode_of, text_of},
+    host::{
+        directory_copy::{children, mode_of, text_of},
+        generated::is_left_out,
+    },
     text::file_name,
 };
 

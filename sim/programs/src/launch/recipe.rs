@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     host::{
+        aliases::{Aliases, PROJECT},
         directory_copy::DirectoryCopy,
         executable::{CommandLine, search_path},
     },
@@ -85,6 +86,8 @@ pub(crate) struct Recipe {
     pub(crate) accepts_assertions: bool,
     pub(crate) resources: Resources,
     pub(crate) names: Arc<NameTable>,
+    /// The places at which its nodes see the paths of its executables and its code.
+    pub(crate) aliases: Arc<Aliases>,
 
     /// With this, it runs in an image. The rest applies only then.
     pub(crate) container: Option<Arc<Container>>,
@@ -141,7 +144,10 @@ impl Recipe {
         let is_copied =
             self.files.keys().any(|file| in_node.starts_with(Path::new(ROOT).join(file)));
         let may_be_made = !self.setup.is_empty() && in_node.starts_with(ROOT);
-        if is_copied || may_be_made || in_node.exists() {
+        if is_copied
+            || may_be_made
+            || Path::new(&self.aliases.real(path)).exists() && path.starts_with('/')
+        {
             return Ok(());
         }
         Err(format!(
@@ -167,7 +173,7 @@ impl Recipe {
                         })
                     })
                 }
-                Contents::Code(target) => install_link(volume, path, target),
+                Contents::Code(target) => install_link(volume, path, &self.aliases.shown(target)),
                 Contents::Template(text) => {
                     let text = view
                         .expand(text)
@@ -229,6 +235,11 @@ impl Recipe {
         })
     }
 
+    /// Returns the path at which its nodes see one of its executables.
+    fn shown(&self, path: &str) -> String {
+        if self.container.is_some() { path.into() } else { self.aliases.shown(path) }
+    }
+
     /// Describes a process of a node, with the placeholders of its arguments and variables replaced.
     pub(crate) fn process(
         &self,
@@ -236,14 +247,14 @@ impl Recipe {
         arguments: &[String],
         view: View<'_>,
     ) -> Result<ProcessArguments, String> {
-        let mut words = program.to_vec();
+        let mut words: Vec<_> = program.iter().map(|word| self.shown(word)).collect();
         for argument in arguments {
             words.push(view.expand(argument)?);
         }
 
         let mut environment = match &self.container {
             Some(container) => container::environment(container, view),
-            None => host_environment(&program[0]),
+            None => host_environment(&words[0]),
         };
 
         // Python would cache a module's bytecode beside its link, where a power failure can tear it.
@@ -278,6 +289,7 @@ impl Recipe {
 
         Ok(Launch {
             program: program.transpose()?,
+            aliases: self.aliases.clone(),
             host_paths: self.host_paths(executable),
             hidden: Vec::new(),
             seed,
@@ -298,19 +310,20 @@ impl Recipe {
             core_prefix: None,
             lookups: None,
             wait_loops: WaitLoops::default(),
-            read_only: self.code().cloned().collect(),
+            read_only: self.code().map(|path| self.aliases.shown(path)).collect(),
             accepts_assertions: self.accepts_assertions,
             mode: Mode::Server,
         })
     }
 
-    /// Returns the entries of the host's temporary directories that its commands, variables and files name.
+    /// Returns its project, and the entries of the host's temporary directories that its commands, variables and files name.
     fn host_paths(&self, executable: Option<&String>) -> Vec<String> {
         if self.container.is_some() {
             return Vec::new();
         }
 
         let mut paths = search_path();
+        paths.extend(self.aliases.project().map(Into::into));
         for program in self.commands.iter().flat_map(|it| &it.program).chain(executable) {
             paths.push(program.into());
             paths.extend(std::fs::canonicalize(program));
@@ -330,6 +343,7 @@ impl Recipe {
         let mut entries =
             BTreeSet::from_iter(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
         entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
+        entries.extend(self.aliases.project().map(|_| PROJECT.into()));
         entries.into_iter().collect()
     }
 }

@@ -13,13 +13,21 @@ use super::{
     abi::{AccessFlags, Fd, OFlag, PathPtr, UserPtr},
     kernel::{
         file::{device::Device, pipe::Pipe, standard_stream::StandardStream},
-        fs::{dentries::Anchor, location::Location},
-        routines::{loading::ExecutionError, paths::LastLink, system_files::SystemFile},
+        fs::{
+            dentries::Anchor,
+            location::{Location, within},
+        },
+        routines::{
+            loading::{Executable, ExecutionError},
+            paths::LastLink,
+            system_files::SystemFile,
+        },
         state::Kernel,
     },
     platform::{MappingSource, REAL_DESCRIPTOR},
 };
 use crate::{
+    host::aliases::ALIAS_DIRECTORY,
     image::container::NETWORK_FILES,
     supervision::{Capture, Launch, Mode, ProcessArguments},
     text::excerpt,
@@ -54,6 +62,14 @@ pub(crate) fn load_program(kernel: &mut Kernel, program: &ProcessArguments) -> R
         kernel.threads.process().directory = Anchor::Fixed(directory.clone());
     }
 
+    if program.original.is_none() && is_at_alias(kernel, executable) {
+        let found = kernel.find_executable(executable.clone());
+        let loaded = found.map_err(|failure| failure.error);
+        return loaded
+            .and_then(|it| load_found(kernel, &it, executable, program))
+            .map_err(unrunnable);
+    }
+
     let arguments = kernel.store_strings(&program.words, &[]).map_err(unrunnable)?;
     let environment = kernel.store_strings(&program.environment, &[]).map_err(unrunnable)?;
     let loaded = match &program.original {
@@ -61,6 +77,30 @@ pub(crate) fn load_program(kernel: &mut Kernel, program: &ProcessArguments) -> R
         None => kernel.execute(executable, arguments, environment, None),
     };
     loaded.map_err(unrunnable)
+}
+
+/// Returns whether the real kernel would miss a program, or would show it a path that differs between users.
+fn is_at_alias(kernel: &mut Kernel, path: &str) -> bool {
+    let is_aliased = |path: &str| within(path, ALIAS_DIRECTORY).is_some();
+    let location = kernel.resolve(Fd::WORKING_DIRECTORY, path, LastLink::Follow);
+    is_aliased(path) || location.is_ok_and(|location| is_aliased(&location.absolute()))
+}
+
+/// Executes the ELF file that the supervisor has found for the program at `path`.
+fn load_found(
+    kernel: &mut Kernel,
+    executable: &Executable,
+    path: &str,
+    program: &ProcessArguments,
+) -> Result<(), Errno> {
+    let words = match &executable.words[..] {
+        [_] => program.words.clone(),
+        with_interpreter => [with_interpreter, &program.words[1..]].concat(),
+    };
+
+    let arguments = kernel.store_strings(&words, &[])?;
+    let environment = kernel.store_strings(&program.environment, &[])?;
+    kernel.load_executable(executable, path, arguments, environment)
 }
 
 /// Executes a program of a container. A bare name is looked up in its own `PATH`.
@@ -82,17 +122,7 @@ fn load_from_image(kernel: &mut Kernel, program: &ProcessArguments) -> Result<()
     })?;
 
     let executable = kernel.find_executable(path.clone()).map_err(|it| failure(&explain(&it)))?;
-    let words = match &executable.words[..] {
-        [_] => program.words.clone(),
-        with_interpreter => [with_interpreter, &program.words[1..]].concat(),
-    };
-
-    let mut load = || {
-        let arguments = kernel.store_strings(&words, &[])?;
-        let environment = kernel.store_strings(&program.environment, &[])?;
-        kernel.load_executable(&executable, &path, arguments, environment)
-    };
-    load().map_err(|error| match error {
+    load_found(kernel, &executable, &path, program).map_err(|error| match error {
         Errno::EACCES => failure("the cache's file system forbids programs; set ORRERY_SIM_CACHE"),
         _ => failure(error.desc()),
     })

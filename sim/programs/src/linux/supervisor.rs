@@ -54,7 +54,6 @@ impl Supervisor {
         kernel.recorder.set_mode(&launch.mode);
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
         kernel.recorder.core_prefix.clone_from(&launch.core_prefix);
-        kernel.namespace.host().record_in(launch.host_reads.clone(), launch.lookups.clone());
         if launch.container.is_some() {
             // On a full disk the program sees what it has left of them.
             let _ = install_network_files(&mut kernel);

@@ -19,7 +19,7 @@ use harness::{
 use serde::Deserialize;
 
 use crate::{
-    host::{directory_copy::DirectoryCopy, executable::CommandLine},
+    host::{aliases::Aliases, directory_copy::DirectoryCopy, executable::CommandLine},
     image::container::Settings,
     instance::{
         Instance,
@@ -122,7 +122,8 @@ impl Program {
 
     /// Describes a node without a server, which only runs a tool, checks, actions or test commands.
     pub fn idle() -> Self {
-        let recipe = Recipe { start_limit: Duration::from_secs(30), ..Recipe::default() };
+        let aliases = Arc::new(Aliases::around(".".as_ref()));
+        let recipe = Recipe { start_limit: Duration::from_secs(30), aliases, ..Recipe::default() };
         Self {
             executable: None,
             upgrade: None,
@@ -140,6 +141,12 @@ impl Program {
             must_keep_running: false,
             mistake: None,
         }
+    }
+
+    /// Replaces the aliases of the current directory's project. It must precede the program's files.
+    pub(crate) fn with_aliases(mut self, aliases: &Arc<Aliases>) -> Self {
+        self.recipe.aliases = aliases.clone();
+        self
     }
 
     /// Adds an argument.
@@ -175,7 +182,7 @@ impl Program {
         if self.image.is_some() {
             return self.bind(&path.into(), source.as_ref(), false);
         }
-        match DirectoryCopy::read(source.as_ref(), &[]) {
+        match DirectoryCopy::read(source.as_ref(), &self.recipe.aliases) {
             Ok(copy) => self
                 .with_file(path.into().trim_end_matches('/'), Contents::Directory(Arc::new(copy))),
             Err(error) => self.with_mistake(error),

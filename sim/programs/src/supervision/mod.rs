@@ -26,13 +26,14 @@ pub(crate) use self::{
     names::{address_of, ipv6_of},
     resources::CORES,
 };
-pub(crate) use crate::image::container::{SDK_FILE, SYSTEM_DIRECTORIES};
-use crate::{image::container::Container, text::shell_word};
+use crate::{host::aliases::Aliases, image::container::Container, text::shell_word};
+pub(crate) use crate::{
+    host::aliases::TEMPORARY_DIRECTORIES,
+    image::container::{SDK_FILE, SYSTEM_DIRECTORIES},
+};
 
 /// The name of the user who runs every program.
 pub(crate) const USER: &str = "orrery";
-/// The directories that a power failure empties.
-pub(crate) const TEMPORARY_DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
 /// The maximum number of distinct gaps that one start reports.
 pub(crate) const MAX_GAPS: usize = 64;
 
@@ -99,6 +100,8 @@ pub(crate) struct Launch {
     /// With this, it runs in an image, and sees nothing of the host.
     pub(crate) container: Option<Arc<Container>>,
     pub(crate) shared_volumes: Rc<SharedVolumes>,
+    /// The places at which it sees the directories of its user. All other paths here are the ones that it sees.
+    pub(crate) aliases: Arc<Aliases>,
     /// The paths of the host that it sees even in a temporary directory, and of which it may change a copy.
     pub(crate) host_paths: Vec<String>,
     /// The paths among those that are missing when it starts.

@@ -36,4 +36,5 @@ mod start_up;
 mod status;
 mod stories;
 mod templates;
+mod travel;
 mod workloads;

@@ -58,6 +58,28 @@ fn replay_names_the_changed_file_of_the_host() {
 }
 
 #[test]
+fn story_ends_with_three_lines_on_many_differences() {
+    if !can_run(&["sh", "sleep"]) {
+        return;
+    }
+    let directory = race();
+    save_failure(&directory);
+
+    fix(&directory);
+    directory.edit("race.sh", "wait", "wait; for part in a b c; do . ${0%/*}/$part.sh; done");
+    for part in ["a.sh", "b.sh", "c.sh"] {
+        directory.write(part, "");
+    }
+
+    let story = directory.run(REPLAY).exits_with(0).stdout;
+    let lines: Vec<_> = story.lines().skip_while(|line| !line.starts_with("This run")).collect();
+    let starts = lines.iter().filter(|line| !line.starts_with(' '));
+    assert_eq!(starts.count(), 3, "{story}");
+    assert_contains(&story, "race.sh has changed. There are further differences");
+    assert_contains(&differences(&directory), "c.sh was not read");
+}
+
+#[test]
 fn run_finds_a_lost_race_with_another_order() {
     if !can_run(&["sh", "sleep"]) {
         return;

@@ -157,6 +157,7 @@ fn runner_works_in_place_and_changes_nothing() {
         Directory::beside_build(),
         &[
             (".cache/CACHEDIR.TAG", ""),
+            (".git/HEAD", ""),
             (".orrery-sim/seed-1.toml", ""),
             ("fixture", "old\n"),
             ("gone", ""),
@@ -166,9 +167,7 @@ fn runner_works_in_place_and_changes_nothing() {
     );
     directory.write_script("bin/pytest", TEST);
 
-    let here = directory.path("").canonicalize().unwrap();
-    let expected =
-        format!("{}\nbin\nfixture\ngone\nlocked\nnode_modules\nold\nnew\n", here.display());
+    let expected = "/sim-host/project\n.git\nbin\nfixture\ngone\nlocked\nnode_modules\nold\nnew\n";
     for seed in 0..2 {
         let run = directory
             .run(&format!("exec --seed {seed} --no-breakpoints --read-only locked -- pytest"));

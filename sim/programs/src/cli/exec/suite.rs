@@ -105,7 +105,7 @@ impl Suite {
             let command = Command::new(built.executable).args(built.arguments).directory(".");
             let mut command = with_runner(command.in_place(built.directory), runner, None);
             for (variable, value) in built.variables {
-                command = command.env(variable, value);
+                command = command.path_variable(variable, value);
             }
             programs.push(Program { name: Some(name), job: prepare(command, arguments)? });
         }
@@ -151,7 +151,7 @@ fn names_root(word: &str) -> bool {
 
 fn with_runner(mut command: Command, runner: Runner, tools: Option<&Path>) -> Command {
     for (name, value) in runner.variables(tools) {
-        command = command.env(name, value);
+        command = command.path_variable(name, value);
     }
     command
 }

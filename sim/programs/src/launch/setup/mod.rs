@@ -69,7 +69,7 @@ impl Disks {
         }
         if let Some(reads) = machine.host_reads() {
             for path in disk.host_files() {
-                reads.add_file(path);
+                reads.add_file(&recipe.aliases.shown(path));
             }
         }
 
@@ -104,6 +104,7 @@ fn load_or_prepare(
         view.hosts,
         view.roles,
         &launch.read_only,
+        &launch.aliases,
         recipe.accepts_assertions,
         recipe.initializes_once.then_some((&recipe.readiness, recipe.start_limit)),
     );

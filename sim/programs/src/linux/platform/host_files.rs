@@ -7,20 +7,28 @@ use std::{
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::Path,
+    sync::Arc,
 };
 
 use harness::guest::HostReads;
-use libc::{S_IFMT, S_IFREG, c_int, mode_t};
+use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, c_int, mode_t};
 
 use crate::{
-    host::executable::locate,
-    supervision::{Lookup, Lookups},
+    host::{
+        aliases::{ALIAS_DIRECTORY, Aliases, PROJECT},
+        directory_copy::without_umask,
+        executable::locate,
+        generated::BYTECODE_DIRECTORY,
+    },
+    supervision::{Launch, Lookup, Lookups},
 };
 
 const MAX_CACHED_LINKS: usize = 4_096;
 const MAX_CACHED_STATUSES: usize = 16_384;
 /// The time of the host's files, which is before that of any run. A checkout or a `touch` must not change a run.
 const MODIFIED_SECONDS: u64 = 1_600_000_000;
+/// The mode of each directory below an alias. The real one depends on who has created it.
+const DIRECTORY_MODE: mode_t = S_IFDIR | 0o755;
 
 /// The part of a host file's status that a program may see.
 #[derive(Clone, Copy)]
@@ -31,25 +39,15 @@ pub(crate) struct HostStatus {
 }
 
 impl HostStatus {
-    fn new(path: &str, metadata: &Metadata) -> Self {
-        let modified_seconds = if has_bytecode(path) {
-            metadata.mtime().max(0).unsigned_abs()
-        } else {
-            MODIFIED_SECONDS
-        };
-        Self { mode: metadata.mode(), length: metadata.len(), modified_seconds }
+    /// Describes a directory or a link without what depends on its place.
+    fn made_up(mode: mode_t, length: usize) -> Self {
+        Self { mode, length: length as u64, modified_seconds: MODIFIED_SECONDS }
     }
 }
 
-/// Returns whether a file is Python source beside cached bytecode. That records the source's real time, and with any
-/// other each start would compile all its modules again.
-fn has_bytecode(path: &str) -> bool {
-    path.ends_with(".py") && Path::new(path).with_file_name("__pycache__").is_dir()
-}
-
-/// The host's files, as one start of a program sees them.
-#[derive(Default)]
+/// The host's files, as one start of a program sees them. Its methods take and return the paths that the program sees.
 pub(crate) struct HostFiles {
+    aliases: Arc<Aliases>,
     /// The paths that have been resolved, with the target of each that is a link. The dynamic loader walks the same
     /// directories for each library.
     links: BTreeMap<String, Option<String>>,
@@ -63,15 +61,84 @@ pub(crate) struct HostFiles {
 }
 
 impl HostFiles {
-    /// Sets where the files that the program uses are recorded.
-    pub(crate) fn record_in(&mut self, reads: Option<HostReads>, lookups: Option<Lookups>) {
-        self.reads = reads;
-        self.lookups = lookups;
+    pub(crate) fn new(launch: &Launch) -> Self {
+        if let Some(reads) = &launch.host_reads {
+            for alias in launch.aliases.iter() {
+                reads.add_alias(alias.shown, &alias.real);
+            }
+        }
+
+        Self {
+            aliases: launch.aliases.clone(),
+            links: BTreeMap::new(),
+            statuses: RefCell::default(),
+            reads: launch.host_reads.clone(),
+            lookups: launch.lookups.clone(),
+            listed: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn aliases(&self) -> &Aliases {
+        &self.aliases
+    }
+
+    /// Returns whether a path is the project's own bytecode, or in that. A program sees none of it.
+    fn is_hidden(&self, path: &str) -> bool {
+        let end = path.find(BYTECODE_DIRECTORY).map(|start| start + BYTECODE_DIRECTORY.len());
+        end.is_some_and(|end| {
+            self.aliases.is_project_bytecode(self.aliases.real(&path[..end]).as_ref())
+        })
+    }
+
+    /// Returns whether a file is Python source beside cached bytecode. That records the source's real time, and with any
+    /// other each start would compile all its modules again.
+    fn has_bytecode(&self, path: &str) -> bool {
+        let Some((directory, _)) = path.rsplit_once('/').filter(|_| path.ends_with(".py")) else {
+            return false;
+        };
+        let bytecode = format!("{directory}/{BYTECODE_DIRECTORY}");
+        Path::new(&self.aliases.real(&bytecode)).is_dir() && !self.is_hidden(&bytecode)
+    }
+
+    fn describe(&self, path: &str, metadata: &Metadata) -> HostStatus {
+        let modified_seconds = if self.has_bytecode(path) {
+            metadata.mtime().max(0).unsigned_abs()
+        } else {
+            MODIFIED_SECONDS
+        };
+        let mut status =
+            HostStatus { mode: metadata.mode(), length: metadata.len(), modified_seconds };
+
+        if path.starts_with(ALIAS_DIRECTORY) {
+            status.mode =
+                if metadata.is_dir() { DIRECTORY_MODE } else { without_umask(status.mode) };
+        }
+        status
+    }
+
+    fn read_status(&self, path: &str) -> io::Result<HostStatus> {
+        if path.trim_end_matches("/.") == ALIAS_DIRECTORY {
+            return Ok(HostStatus::made_up(DIRECTORY_MODE, 0));
+        }
+        if let Some(target) = self.read_link(path) {
+            return Ok(HostStatus::made_up(S_IFLNK | 0o777, target.len()));
+        }
+        if self.is_hidden(path) {
+            return Err(io::Error::from_raw_os_error(libc::ENOENT));
+        }
+        Ok(self.describe(path, &std::fs::symlink_metadata(self.aliases.real(path))?))
+    }
+
+    fn read_link(&self, path: &str) -> Option<String> {
+        self.aliases.link_target(path).or_else(|| {
+            let target = std::fs::read_link(self.aliases.real(path)).ok()?;
+            Some(self.aliases.shown(target.to_str()?))
+        })
     }
 
     fn record_lookup(&self, kind: fn(String) -> Lookup, name: &str) {
         if let Some(lookups) = &self.lookups {
-            lookups.borrow_mut().insert(kind(name.into()));
+            lookups.borrow_mut().insert(kind(self.aliases.real(name)));
         }
     }
 
@@ -81,7 +148,7 @@ impl HostFiles {
             return None;
         }
         self.record_lookup(Lookup::Program, name);
-        locate(name.as_ref()).ok()?.into_os_string().into_string().ok()
+        Some(self.aliases.shown(locate(name.as_ref()).ok()?.to_str()?))
     }
 
     /// Describes a path, without following it.
@@ -107,8 +174,8 @@ impl HostFiles {
             return known.map_err(io::Error::from_raw_os_error);
         }
 
-        let result = match std::fs::symlink_metadata(path) {
-            Ok(metadata) => Ok(HostStatus::new(path, &metadata)),
+        let result = match self.read_status(path) {
+            Ok(status) => Ok(status),
             Err(error) => Err(error.raw_os_error().ok_or(error)?),
         };
         if statuses.len() < MAX_CACHED_STATUSES {
@@ -123,8 +190,7 @@ impl HostFiles {
         }
 
         self.record_lookup(Lookup::Path, path);
-        let target = std::fs::read_link(path).ok();
-        let target = target.and_then(|target| target.into_os_string().into_string().ok());
+        let target = self.read_link(path);
         if self.links.len() < MAX_CACHED_LINKS {
             self.links.insert(path.to_owned(), target.clone());
         }
@@ -133,36 +199,52 @@ impl HostFiles {
 
     /// Returns the names in a directory, in the host's order.
     pub(crate) fn list(&self, path: &str) -> io::Result<Vec<String>> {
+        if path == ALIAS_DIRECTORY {
+            let project = self.aliases.project().and(PROJECT.rsplit('/').next());
+            return Ok(project.into_iter().map(Into::into).collect());
+        }
+
         self.record_lookup(Lookup::Listing, path);
-        let entries = std::fs::read_dir(path)?.flatten();
-        let names =
-            Vec::from_iter(entries.filter_map(|entry| entry.file_name().into_string().ok()));
+        let directory = path.trim_end_matches('/');
+        let entries = std::fs::read_dir(self.aliases.real(path))?.flatten();
+        let names: Vec<_> = entries
+            .filter(|entry| !self.aliases.is_unlisted(&entry.path()))
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .filter(|name| {
+                name != BYTECODE_DIRECTORY || !self.is_hidden(&format!("{directory}/{name}"))
+            })
+            .collect();
 
         if let Some(reads) = &self.reads {
-            reads.add_directory(path);
-            let directory = path.trim_end_matches('/');
+            reads.add_listing(path, &names);
             self.listed.replace(names.iter().map(|name| format!("{directory}/{name}")).collect());
         }
         Ok(names)
     }
 
     pub(crate) fn open(&self, path: &str) -> io::Result<HostHandle> {
-        let file = std::fs::File::open(path)?;
+        let real_path = self.aliases.real(path);
+        let file = std::fs::File::open(&real_path)?;
         if let Some(reads) = &self.reads {
             reads.add_file(path);
         }
-        let status = HostStatus::new(path, &file.metadata()?);
-        Ok(HostHandle { file, status })
+        let status = self.describe(path, &file.metadata()?);
+        Ok(HostHandle { file, real_path, status })
     }
 }
 
 /// An open file of the host, with the status that it had when it was opened.
 pub(crate) struct HostHandle {
     file: std::fs::File,
+    real_path: String,
     status: HostStatus,
 }
 
 impl HostHandle {
+    pub(crate) fn real_path(&self) -> &str {
+        &self.real_path
+    }
+
     pub(crate) fn status(&self) -> &HostStatus {
         &self.status
     }

@@ -21,7 +21,7 @@ use crate::skip;
 
 const SMALL_SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/front/images/small");
 
-fn is_root() -> bool {
+pub(super) fn is_root() -> bool {
     Path::new("/proc/self").metadata().is_ok_and(|status| status.uid() == 0)
 }
 
@@ -85,7 +85,7 @@ static COMPOSE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 });
 
 /// Returns a directory that has `small.tar`, and a cache that the tests share.
-fn with_small() -> Option<Directory> {
+pub(super) fn with_small() -> Option<Directory> {
     let directory = Directory::new();
     symlink(SMALL.as_ref()?, directory.path("small.tar")).unwrap();
 
@@ -96,7 +96,7 @@ fn with_small() -> Option<Directory> {
 }
 
 /// Puts Compose on the `PATH` of a directory's commands.
-fn add_compose(directory: &Directory) -> Option<()> {
+pub(super) fn add_compose(directory: &Directory) -> Option<()> {
     fs::create_dir_all(directory.path("bin")).unwrap();
     symlink(COMPOSE.as_ref()?, directory.path("bin/docker-compose")).unwrap();
     Some(())

@@ -18,7 +18,10 @@ use tempfile::{NamedTempFile, TempDir};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::tool::run_tool;
-use crate::host::cache::{self, EntryKind};
+use crate::host::{
+    aliases::KEPT_PROGRAMS,
+    cache::{self, EntryKind},
+};
 
 /// The first argument of the hook. It is no command for users.
 const HOOK_ARGUMENT: &str = "record-test-program";
@@ -68,7 +71,7 @@ impl Recording {
     /// Makes the hook keep a copy of each program.
     pub(super) fn keep_programs(&self, tool: &mut Command) {
         // A program sees its own path, so that should be the same when a seed is repeated.
-        let cached = cache::subdirectory("test-programs", KEPT_PROGRAM);
+        let cached = cache::subdirectory(KEPT_PROGRAMS, KEPT_PROGRAM);
         tool.env(KEPT_VARIABLE, cached.as_deref().unwrap_or(self.scratch.path()));
     }
 

@@ -74,7 +74,7 @@ impl HostFile {
     }
 
     pub(crate) fn mapping_source(&self) -> MappingSource<'_> {
-        MappingSource::Host(&self.path)
+        MappingSource::Host(self.handle.real_path())
     }
 }
 

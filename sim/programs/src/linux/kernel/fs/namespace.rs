@@ -5,7 +5,7 @@
 //! | `/data` | The node's volume, which faults reach |
 //! | `/tmp`, `/var/tmp`, `/run`, `/dev/shm` | A volume that is empty after each power failure. It lies over the host's entries that the command names |
 //! | `/dev/antithesis`, but for the SDKs' file | On that volume too, if assertions are on |
-//! | A project in which a command runs in place | The host's. The same volume lies over it |
+//! | The project, at its [alias](crate::host::aliases) | The host's. The same volume lies over it |
 //! | `/proc`, `/sys`, `/dev`, some files of `/etc` | Made up, and the same on every host |
 //! | All others | The host's, read-only |
 
@@ -19,6 +19,7 @@ use super::{
     mounts::Mounts,
 };
 use crate::{
+    host::aliases::Aliases,
     image::container::{Container, Storage},
     linux::{kernel::clock::Clock, platform::HostFiles},
     supervision::{Launch, SDK_DIRECTORY, SDK_FILE, SYSTEM_DIRECTORIES, TEMPORARY_DIRECTORIES},
@@ -154,7 +155,7 @@ impl Namespace {
             temporary_top: top(Mount::Temporary, &temporary.volume, ""),
             mounts,
             temporary,
-            host: HostFiles::default(),
+            host: HostFiles::new(launch),
             host_paths: launch.host_paths.clone(),
             read_only: launch.read_only.clone(),
         }
@@ -201,6 +202,10 @@ impl Namespace {
 
     pub(crate) fn temporary(&self) -> &TemporaryFiles {
         &self.temporary
+    }
+
+    pub(crate) fn aliases(&self) -> &Aliases {
+        self.host.aliases()
     }
 
     pub(crate) fn host(&mut self) -> &mut HostFiles {

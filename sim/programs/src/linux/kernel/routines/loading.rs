@@ -125,13 +125,48 @@ impl Kernel {
         environment: UserPtr<PathPtr>,
     ) -> Result<(), Errno> {
         let location = &executable.location;
-        let Location::Own(own) = location else {
-            self.execute(&location.absolute(), arguments, environment, None)?;
-            self.threads.thread().attributes.name_after(path);
-            return Ok(());
+        let shown = location.absolute();
+        let real = self.namespace.aliases().real(&shown);
+        let (status, shows_path) = match location {
+            Location::Own(own) => {
+                let file = own.open()?;
+                self.open_own_executable(&file, executable)?;
+                (Some(Status::of(&file)?), self.namespace.mounts().is_some())
+            }
+            _ if real != shown => {
+                let (thread, process) = self.threads.thread_and_process();
+                process.memory.open_for_mapping(&mut thread.tracee, &MappingSource::Host(&real))?;
+                (None, true)
+            }
+            _ => {
+                self.execute(&real, arguments, environment, None)?;
+                self.threads.thread().attributes.name_after(path);
+                return Ok(());
+            }
         };
 
-        let file = own.open()?;
+        // The real kernel puts its path on the stack, so that must be the same in every run. Further slashes make space for the
+        // program's own path.
+        let name = c_string(path);
+        let slashes = "/".repeat(if shows_path { name.len().saturating_sub(16) } else { 0 });
+        let real_path = format!("/proc/self/fd/{slashes}{REAL_DESCRIPTOR}");
+        self.execute(&real_path, arguments, environment, status)?;
+
+        let (thread, process) = self.threads.thread_and_process();
+        if shows_path {
+            thread.tracee.write(process.memory.program().path_on_stack, &name)?;
+        }
+        process.memory.set_executable(shown);
+        thread.attributes.name_after(path);
+        Ok(())
+    }
+
+    /// Makes one of the node's own programs the process's [`REAL_DESCRIPTOR`], with the loader of its container.
+    fn open_own_executable(
+        &mut self,
+        file: &OwnFile,
+        executable: &Executable,
+    ) -> Result<(), Errno> {
         let mut writes = Vec::new();
         if let Some((interpreter, loader)) = &executable.loader {
             self.open_contents(loader, &[])?;
@@ -141,23 +176,7 @@ impl Kernel {
             let length = file.inode.length().map_err(errno_of)?;
             writes = interpreter.redirect(length, &format!("/proc/self/fd/{LOADER_DESCRIPTOR}"));
         }
-        self.open_contents(&file, &writes)?;
-
-        // The real kernel puts its path on the stack, so that must be the same in every run. In a container, further slashes
-        // make space for the program's own path.
-        let name = c_string(path);
-        let is_container = self.namespace.mounts().is_some();
-        let slashes = "/".repeat(if is_container { name.len().saturating_sub(16) } else { 0 });
-        let real_path = format!("/proc/self/fd/{slashes}{REAL_DESCRIPTOR}");
-        self.execute(&real_path, arguments, environment, Some(Status::of(&file)?))?;
-
-        let (thread, process) = self.threads.thread_and_process();
-        if is_container {
-            thread.tracee.write(process.memory.program().path_on_stack, &name)?;
-        }
-        process.memory.set_executable(location.absolute());
-        thread.attributes.name_after(path);
-        Ok(())
+        self.open_contents(file, &writes)
     }
 
     /// Makes the present contents of a file, with some writes, the process's [`REAL_DESCRIPTOR`]. Later changes do not show.

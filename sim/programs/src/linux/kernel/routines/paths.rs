@@ -5,6 +5,7 @@ use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 
 use super::system_files::SystemFile;
+use crate::host::aliases::ALIAS_DIRECTORY;
 use crate::linux::{
     abi::{AtFlags, Fd, PathPtr, errno_of, is_utf8_path},
     kernel::{
@@ -119,6 +120,10 @@ impl Kernel {
             let parent = resolved.len();
             match name.as_str() {
                 "." => {}
+                ".." if resolved == ALIAS_DIRECTORY && self.namespace.mounts().is_none() => {
+                    let aliases = self.namespace.aliases();
+                    resolved = aliases.shown(aliases.above_project(2).unwrap_or_default());
+                }
                 ".." => resolved.truncate(resolved.rfind('/').unwrap_or(0)),
                 _ => resolved.extend(["/", &name]),
             }

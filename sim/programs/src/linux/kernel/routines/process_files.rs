@@ -157,6 +157,15 @@ impl Kernel {
         text
     }
 
+    /// Replaces the host's paths in the `maps` of a process.
+    fn with_aliases(&self, maps: &str) -> String {
+        let translate = |line: &str| {
+            let (fields, path) = line.split_at(line.find('/').unwrap_or(line.len()));
+            format!("{fields}{}\n", self.namespace.aliases().shown(path))
+        };
+        maps.lines().map(translate).collect()
+    }
+
     /// Returns a file of the directory of a process or a thread.
     pub(super) fn process_file(&self, id: Id, name: &str) -> Option<SystemFile> {
         if let Some(zombie) = self.threads.find_process(id).filter(|process| !process.is_running())
@@ -212,7 +221,7 @@ impl Kernel {
 
             "cmdline" => SystemFile::Text(thread.tracee.command_line()?),
             "environ" => SystemFile::Text(thread.tracee.environment()?),
-            "maps" => SystemFile::Text(thread.tracee.mappings()?),
+            "maps" => SystemFile::Text(self.with_aliases(&thread.tracee.mappings()?)),
             "comm" => SystemFile::ThreadName(id, format!("{}\n", thread.attributes.name)),
             "limits" => SystemFile::Text(entry.limits()?),
             "mountinfo" => SystemFile::Text(format!(
