@@ -387,6 +387,13 @@ pub fn time_limit(text: &str) -> Result<Duration> {
         .ok_or_else(|| anyhow!("expected a duration from 1s to 1d, such as 90 or 5m"))
 }
 
+/// Parses the time budget of a shard, which may be longer than a day.
+pub fn time_budget(text: &str) -> Result<Duration> {
+    harness::arguments::parse_seconds_or_duration(&text.to_lowercase())
+        .filter(|budget| budget.as_secs() > 0)
+        .ok_or_else(|| anyhow!("expected at least 1s, such as 90s or 8h"))
+}
+
 /// Returns the value of `--jobs`, which defaults to the number of cores.
 pub fn jobs_or_cores(jobs: Option<u16>) -> usize {
     match jobs {

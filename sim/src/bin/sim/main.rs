@@ -39,7 +39,7 @@ struct Cli {
 enum Command {
     /// Run one seed or scenario file, and print its story (a readable trace).
     Replay(ReplayArgs),
-    /// Combine the shards of a sweep into one report and verdict.
+    /// Combine the shards of a sweep into one report and verdict, and shrink each distinct failure.
     Merge(MergeArgs),
     /// Minimize a failing scenario, keeping the violated property.
     Shrink {
@@ -96,7 +96,7 @@ fn main() -> ExitCode {
 
     // Each command returns whether it passed, or an error if it could not run.
     let result = match cli.command {
-        None => sweep::run(&cli.sweep),
+        None => return sweep::run(&cli.sweep).unwrap_or_else(report_error),
         Some(Command::Replay(args)) => replay::run(&args),
         Some(Command::Merge(args)) => sweep::merge(&args),
         Some(Command::Shrink { which, budget, jobs, save, json }) => {
@@ -123,12 +123,10 @@ fn main() -> ExitCode {
         Some(Command::Bench { .. }) => Err(anyhow::anyhow!(sim::servers::NEEDS_MADSIM)),
     };
 
-    match result {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::from(1),
-        Err(error) => {
-            text::print_stderr(&format!("error: {error:#}"));
-            ExitCode::from(2)
-        }
-    }
+    result.map_or_else(report_error, sweep::exit_code)
+}
+
+fn report_error(error: anyhow::Error) -> ExitCode {
+    text::print_stderr(&format!("error: {error:#}"));
+    ExitCode::from(2)
 }

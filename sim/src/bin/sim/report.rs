@@ -8,15 +8,18 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use harness::low_level::{
-    report,
-    shard::Shard,
-    shrink::Budget,
-    sweep::{Failed, SweepResult},
-    tally::{CoverageAssertion, Topic},
-    text,
+use harness::{
+    low_level::{
+        report,
+        shard::Shard,
+        shrink::Budget,
+        sweep::{Failed, SweepResult},
+        tally::{CoverageAssertion, Topic},
+        text,
+    },
+    sharding::{ShardEnd, distinct_failures},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use sim::{
     commands::{failed_seeds, shrink, summary::summary},
     coverage::CapacityEvent,
@@ -48,14 +51,16 @@ pub struct Format {
 /// The part of a sweep that a report covers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// All seeds, from one process or from merged shards.
+    /// All seeds, from one process.
     Whole,
+    /// All shards. Time budgets may have left some of their seeds out.
+    Merged,
     /// A sample of the mix. It leaves coverage to the entire mix.
     Sample,
     /// A smaller sample, for a first run. It ends with a page to open.
     Quick,
     /// One shard. It leaves coverage and shrinking to the merge.
-    Shard(Shard),
+    Shard(Shard, ShardEnd),
 }
 
 /// The result of a sweep, with what is needed to judge it.
@@ -89,6 +94,9 @@ impl Report<'_> {
         let checks = catalog::checks(&swept.tally);
         text::print(&summary(swept, &checks, missing.len(), required))?;
         self.print_failures()?;
+        if let Some(planned) = self.planned_seeds() {
+            text::print(&format!("{} of {planned} seeds ran within the time budget", swept.seeds))?;
+        }
         text::print(&format!("verdict: {}", verdict.text))?;
         if self.scope == Scope::Quick {
             self.print_next_steps()?;
@@ -118,7 +126,30 @@ impl Report<'_> {
             json["failed"][index]["replay"] =
                 failed_seeds::replay(failed.seed, &part.settings.flags()).into();
         }
+
+        if let Some(planned) = self.planned_seeds() {
+            json["planned_seeds"] = planned.into();
+        }
+        if let Scope::Shard(_, ShardEnd::Interrupted(signal)) = self.scope {
+            json["signal"] = signal.to_string().into();
+        }
+        if self.scope == Scope::Merged && !swept.failed.is_empty() {
+            let describe = |(first, seeds): (&Failed, u64)| json!({ "seed": first.seed, "property": first.violation.property, "failed_seeds": seeds });
+            json["distinct_failures"] =
+                distinct_failures(&swept.failed).into_iter().map(describe).collect();
+        }
         json
+    }
+
+    /// Returns the number of seeds that were to run, if time budgets have left some out.
+    fn planned_seeds(&self) -> Option<u64> {
+        let Part { sweep, swept, .. } = &self.parts[0];
+        let has_budget = match self.scope {
+            Scope::Merged => !sweep.stop_at_first || swept.failed.is_empty(),
+            Scope::Shard(_, end) => end == ShardEnd::OutOfTime,
+            Scope::Whole | Scope::Sample | Scope::Quick => false,
+        };
+        (has_budget && swept.seeds < sweep.seeds).then_some(sweep.seeds)
     }
 
     /// Returns the state of the coverage assertions that apply to this kind of sweep.
@@ -141,6 +172,12 @@ impl Report<'_> {
     fn verdict(&self, swept: &SweepResult, missing: &[String]) -> Verdict {
         let pass = |text| Verdict { passed: true, text };
         let fail = |text| Verdict { passed: false, text };
+        if let Scope::Shard(shard, ShardEnd::Interrupted(signal)) = self.scope {
+            return fail(format!(
+                "none: {signal} interrupted shard {shard} after {} of {} seeds; continue it with the same command and --resume",
+                swept.seeds, self.parts[0].sweep.seeds
+            ));
+        }
         if !swept.failed.is_empty() {
             return fail(format!("{} of {} seeds failed", swept.failed.len(), swept.seeds));
         }
@@ -149,21 +186,21 @@ impl Report<'_> {
             Scope::Sample | Scope::Quick => {
                 pass("no seed of the sample failed; only the entire mix checks coverage".into())
             }
-            Scope::Shard(shard) => pass(format!(
+            Scope::Shard(shard, _) => pass(format!(
                 "no seed of shard {shard} failed; merge all shards to judge the sweep"
             )),
-            Scope::Whole if self.requires_coverage() && !missing.is_empty() => {
+            Scope::Whole | Scope::Merged if self.requires_coverage() && !missing.is_empty() => {
                 fail(format!("not covered, so not tested: {}", missing.join(", ")))
             }
-            Scope::Whole => pass("all properties held".into()),
+            Scope::Whole | Scope::Merged => pass("all properties held".into()),
         }
     }
 
     /// Returns whether the sweep is large and varied enough that an unmet coverage assertion fails it.
     fn requires_coverage(&self) -> bool {
-        let Part { settings, sweep, .. } = &self.parts[0];
+        let Part { settings, sweep, swept } = &self.parts[0];
         let is_mix = self.parts.len() > 1;
-        let has_enough_seeds = is_mix || sweep.seeds >= MIN_SEEDS_FOR_COVERAGE;
+        let has_enough_seeds = is_mix || swept.seeds >= MIN_SEEDS_FOR_COVERAGE;
         let varies_sizes = settings.leaves_sizes() || settings.has_capacity_drills();
         has_enough_seeds && varies_sizes && !sweep.stop_at_first
     }
@@ -175,12 +212,18 @@ impl Report<'_> {
             .flat_map(|part| part.swept.failed.iter().map(move |failed| (part, failed)))
     }
 
-    /// Prints the replay commands. Except for a shard, first records the failing seeds and shrinks the first.
+    /// Prints the replay commands. Except for a shard, first records the failing seeds and shrinks some.
     fn print_failures(&self) -> Result<()> {
-        let shrinks_first = !matches!(self.scope, Scope::Shard(_));
-        if shrinks_first && let Some((part, failed)) = self.failures().next() {
+        let Some((first_part, first)) = self.failures().next() else { return Ok(()) };
+        if self.scope == Scope::Merged {
             self.record_failures()?;
-            shrink_seed(part, failed.seed)?;
+            return print_distinct_failures(first_part);
+        }
+
+        let shrinks_first = !matches!(self.scope, Scope::Shard(..));
+        if shrinks_first {
+            self.record_failures()?;
+            shrink_seed(first_part, first.seed)?;
         }
 
         for (index, (part, failed)) in self.failures().take(MAX_LISTED).enumerate() {
@@ -206,6 +249,36 @@ impl Report<'_> {
         text::print_stderr(&format!("added the failing seeds to {}", list.display()));
         Ok(())
     }
+}
+
+/// Shrinks the lowest seed of each distinct failure. Then lists those failures with their counts, and the seeds that remain.
+fn print_distinct_failures(part: &Part) -> Result<()> {
+    let Part { settings, swept, .. } = part;
+    let print_replay =
+        |seed| text::print(&format!("  {}", failed_seeds::replay(seed, &settings.flags())));
+
+    let distinct = distinct_failures(&swept.failed);
+    for (first, _) in &distinct {
+        shrink_seed(part, first.seed)?;
+    }
+    for (Failed { seed, violation }, seeds) in &distinct {
+        let label = catalog::label(violation.property);
+        text::print(&format!(
+            "FAILED {label} in {seeds} of {} seeds: {}",
+            swept.seeds, violation.what
+        ))?;
+        print_replay(*seed)?;
+    }
+
+    let is_listed = |seed| distinct.iter().any(|(first, _)| first.seed == seed);
+    let others = swept.failed.iter().filter(|failed| !is_listed(failed.seed));
+    for (index, failed) in others.take(MAX_LISTED - distinct.len()).enumerate() {
+        if index == 0 {
+            text::print("further failing seeds:")?;
+        }
+        print_replay(failed.seed)?;
+    }
+    Ok(())
 }
 
 /// Shrinks a failing seed, saves the result under its default name, and prints its story.

@@ -6,16 +6,21 @@
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
+    process::ExitCode,
     sync::Mutex,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use harness::low_level::{
-    shard::{self, Shard},
-    sweep::{self, Sweep, SweepResult},
-    text,
+use harness::{
+    interrupt,
+    low_level::{
+        shard::{self, Shard},
+        sweep::{self, Sweep, SweepResult},
+        text,
+    },
+    sharding::{ShardEnd, ShardRun},
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -26,7 +31,7 @@ use sim::{
 };
 
 use crate::{
-    args::{SECONDS_PER_DAY, Settings, jobs_or_cores},
+    args::{SECONDS_PER_DAY, Settings, jobs_or_cores, time_budget},
     mix::{self, Part, Size},
     report::{Format, Report, Scope},
 };
@@ -93,6 +98,12 @@ pub struct SweepArgs {
     /// Write the shard's result to this file.
     #[arg(long, value_name = "FILE", requires = "shard")]
     out: Option<PathBuf>,
+    /// Save the shard's progress in its file as it goes, and continue from that file if it exists.
+    #[arg(long, requires = "shard")]
+    resume: bool,
+    /// Start no seed once the shard has run for this long, such as 90s or 8h. The time before a --resume counts.
+    #[arg(long, requires = "shard", value_parser = time_budget)]
+    time: Option<Duration>,
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
@@ -164,43 +175,64 @@ pub struct MergeArgs {
     format: Format,
 }
 
-/// Runs a sweep or one of its shards, and returns whether it passed.
-pub fn run(args: &SweepArgs) -> Result<bool> {
+/// Runs a sweep or one of its shards, and returns its exit code.
+pub fn run(args: &SweepArgs) -> Result<ExitCode> {
     let whole = args.whole()?;
     let settings = &args.settings;
     settings.check()?;
 
-    if let Some(size) = args.mix_size() {
-        let parts = mix::run(&whole, size, |settings, sweep| run_seeds(args, settings, sweep))?;
-        let scope = match size {
-            Size::Quick => Scope::Quick,
-            Size::Sample => Scope::Sample,
-            Size::Times(_) => Scope::Whole,
-        };
-        return Report { parts: &parts, scope }.print(&args.format);
+    // The parser accepts `--shard` and `--out` only together.
+    if let Some((shard, out)) = args.shard.zip(args.out.as_deref()) {
+        return run_shard(args, whole, shard, out);
     }
 
-    // The parser accepts `--shard` and `--out` only together.
-    let (swept, scope) = match args.shard.zip(args.out.as_deref()) {
-        None => (run_seeds(args, settings, &whole)?, Scope::Whole),
-        Some((shard, out)) => {
-            shard::prepare(out)?;
-            let identity = settings.identity();
-            let swept = run_seeds(args, settings, &shard.of(&whole))?;
-            shard::write(out, shard, &whole, &identity, &swept)?;
-            (swept, Scope::Shard(shard))
-        }
+    let run = |settings: &Settings, sweep: &Sweep| Ok(run_seeds(args, settings, sweep, None)?.0);
+    let Some(size) = args.mix_size() else {
+        let swept = run(settings, &whole)?;
+        let parts = &[Part { settings: settings.clone(), sweep: whole, swept }];
+        return Report { parts, scope: Scope::Whole }.print(&args.format).map(exit_code);
     };
 
-    let parts = &[Part { settings: settings.clone(), sweep: whole, swept }];
-    Report { parts, scope }.print(&args.format)
+    let parts = mix::run(&whole, size, run)?;
+    let scope = match size {
+        Size::Quick => Scope::Quick,
+        Size::Sample => Scope::Sample,
+        Size::Times(_) => Scope::Whole,
+    };
+    Report { parts: &parts, scope }.print(&args.format).map(exit_code)
+}
+
+pub fn exit_code(has_passed: bool) -> ExitCode {
+    ExitCode::from(u8::from(!has_passed))
+}
+
+fn run_shard(args: &SweepArgs, whole: Sweep, shard: Shard, out: &Path) -> Result<ExitCode> {
+    let _signals = interrupt::catch_signals();
+    let settings = &args.settings;
+    let mut run = ShardRun::new(out, shard, &whole, &settings.identity(), args.time)?;
+    if args.resume {
+        run = run.resume()?;
+    }
+    let (swept, end) = match run.finished() {
+        Some(ended) => ended,
+        None => run_seeds(args, settings, run.part(), Some(&run))?,
+    };
+
+    let parts = &[Part { settings: settings.clone(), sweep: run.part().clone(), swept }];
+    let printed = Report { parts, scope: Scope::Shard(shard, end) }.print(&args.format);
+
+    // Even after a failure, the exit code must make a scheduler run the shard again.
+    match end {
+        ShardEnd::Interrupted(signal) => Ok(signal.exit_code().into()),
+        _ => printed.map(exit_code),
+    }
 }
 
 /// Merges the shards of a sweep, and returns whether it passed.
 pub fn merge(args: &MergeArgs) -> Result<bool> {
     let merged = shard::merge(&args.files)?;
 
-    // This executable supplies the coverage assertions, and shrinks the first failure.
+    // This executable supplies the coverage assertions, and shrinks the failures.
     let theirs = &merged.identity.build;
     let ours = shard::build_id();
     ensure!(
@@ -212,28 +244,31 @@ pub fn merge(args: &MergeArgs) -> Result<bool> {
     let settings = Settings::of(&merged.identity)?;
     let whole = Sweep { jobs: jobs_or_cores(None), ..merged.sweep };
     let parts = &[Part { settings, sweep: whole, swept: merged.swept }];
-    Report { parts, scope: Scope::Whole }.print(&args.format)
+    Report { parts, scope: Scope::Merged }.print(&args.format)
 }
 
-/// Runs a range of seeds of one kind of scenario, and shows the progress.
-fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<SweepResult> {
+/// Runs a range of seeds of one kind of scenario, and shows the progress. Only a `shard` has another end than completion.
+fn run_seeds(
+    args: &SweepArgs,
+    settings: &Settings,
+    config: &Sweep,
+    shard: Option<&ShardRun>,
+) -> Result<(SweepResult, ShardEnd)> {
     #[cfg(not(madsim))]
     ensure!(settings.world() == sim::runner::World::Node, sim::servers::NEEDS_MADSIM);
 
-    // A shard is empty if there are more shards than seeds, and a quick run leaves out some parts.
-    if config.seeds == 0 {
-        return Ok(SweepResult::default());
-    }
-
     let flags = settings.flags();
     let is_mix = args.mix_size().is_some();
-    if !args.format.json {
+
+    // A shard is empty if there are more shards than seeds, and a quick run leaves out some parts.
+    let is_quiet = args.format.json || config.seeds == 0;
+    if !is_quiet {
         let Sweep { from, jobs, .. } = config;
         let last = from + (config.seeds - 1);
         let kind = if is_mix { flags.as_str() } else { "" };
         text::print_stderr(&format!("simulating seeds {from} to {last}{kind}, {jobs} at a time"));
     }
-    let bar = progress_bar(config.seeds, args.format.json)?;
+    let bar = progress_bar(config.seeds, is_quiet)?;
     report_runaways(flags, args.format.json);
 
     // A sweep reruns seeds to check their determinism, so this set keeps a failure from being reported twice.
@@ -254,11 +289,19 @@ fn run_seeds(args: &SweepArgs, settings: &Settings, config: &Sweep) -> Result<Sw
         verdict
     };
 
-    let swept = sweep::sweep(config, run_seed, |done| bar.set_position(done));
+    let progress = |done| bar.set_position(done);
+    let ended = match shard {
+        Some(shard) => shard.sweep(run_seed, progress),
+        None => sweep::sweep(config, run_seed, progress).map(|swept| (swept, ShardEnd::Complete)),
+    };
     bar.finish_and_clear();
-    swept.with_context(|| {
-        let dir = config.logs.as_deref().unwrap_or(Path::new("."));
-        format!("failed to write the logs to {}", dir.display())
+
+    // The error of a shard's file names that file.
+    ended.map_err(|error| match &config.logs {
+        Some(dir) if error.get_ref().is_none() => {
+            anyhow!(error).context(format!("failed to write the logs to {}", dir.display()))
+        }
+        _ => error.into(),
     })
 }
 

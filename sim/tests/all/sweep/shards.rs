@@ -139,6 +139,60 @@ fn merge_prints_replay_commands_with_the_flags_of_the_shards() {
 }
 
 #[test]
+fn merge_counts_and_shrinks_each_distinct_failure() {
+    let checkout = Checkout::new();
+    checkout.write_shards("--ops 20", |index, swept| {
+        let failures: &[_] = if index == 1 { &[(7, "P3"), (9, "P1")] } else { &[(300, "P3")] };
+        for (seed, property) in failures {
+            swept.failed.push(Failed { seed: *seed, violation: Violation::new(*property, "bad") });
+        }
+    });
+
+    let text = checkout.exits(1, "sim merge *.json");
+    for (count, seed) in [(2, 7), (1, 9)] {
+        let lines = format!("in {count} of 400 seeds: bad\n  cargo sim replay --seed {seed} ");
+        assert!(text.contains(&lines), "{text}");
+    }
+    // The seeds do not really fail.
+    assert_eq!(text.matches("nothing to shrink").count(), 2, "{text}");
+}
+
+#[test]
+fn terminated_and_killed_shard_continues_to_the_report_of_one_sweep() {
+    let checkout = Checkout::new();
+    let sweep = "sim --seeds 24 --nodes 3 --ops 20 --jobs 1";
+    let shard = format!("{sweep} --shard 1/1 --out 1.json --resume");
+    let signal_after_a_save = |signal| {
+        format!(
+            "touch 1.json; cp 1.json before; {shard} &
+             while cmp -s 1.json before; do kill -0 $!; sleep 0.01; done
+             kill -{signal} $!; wait $!"
+        )
+    };
+
+    let text = checkout.exits(143, &signal_after_a_save("TERM"));
+    assert!(text.contains("verdict: none: SIGTERM interrupted shard 1/1"), "{text}");
+    checkout.exits(137, &signal_after_a_save("KILL"));
+    assert!(checkout.exits(2, "sim merge 1.json").contains("again with --resume"));
+    assert!(checkout.exits(2, &format!("{shard} --level all")).contains("cannot resume 1.json"));
+
+    checkout.exits(0, &shard);
+    assert!(!checkout.exits(0, &shard).contains("simulating"));
+    assert_eq!(checkout.report("sim merge 1.json"), checkout.report(sweep));
+}
+
+#[test]
+fn merge_accepts_a_shard_that_its_time_budget_has_ended() {
+    let checkout = Checkout::new();
+    checkout.exits(0, "sim --seeds 900000 --ops 20 --shard 1/1 --out 1.json --time 1s");
+
+    let report = checkout.report("sim merge 1.json");
+    assert_eq!(report["planned_seeds"], 900_000);
+    let line = format!("{} of 900000 seeds ran within the time budget", report["seeds"]);
+    assert!(checkout.exits(0, "sim merge 1.json").contains(&line));
+}
+
+#[test]
 fn merge_refuses_files_that_are_not_one_sweep() {
     let checkout = Checkout::new();
     checkout.exits(
@@ -171,6 +225,8 @@ fn invalid_options_are_refused_before_any_seed_runs() {
         ("--shard 0/4 --out a", "numbered from 1/4 to 4/4"),
         ("--shard 1/4", "--out"),
         ("--out a", "--shard"),
+        ("--seeds 3 --resume", "--shard"),
+        ("--shard 1/4 --out a --time 0", "at least 1s"),
         ("--sample --seeds 3", "cannot be used with"),
         ("--sample --mix 2", "cannot be used with"),
         ("--shard 1/4 --out a --fresh", "give every shard --from"),
