@@ -220,9 +220,9 @@ fn second_signal_ends_a_command_that_cannot_finish() {
 #[test]
 fn killed_and_continued_shard_merges_to_the_report_of_one_process() {
     let Some(directory) = counter(1) else { return };
-    let first = "run in/test.toml --seeds 24 --jobs 2 --shard 1/2 --out 1.json --resume";
+    let first = "run in/test.toml --seeds 64 --jobs 2 --shard 1/2 --out 1.json --resume";
     let merge = "merge in/test.toml 1.json 2.json --json";
-    directory.run("run in/test.toml --seeds 24 --shard 2/2 --out 2.json").exits_with(0);
+    directory.run("run in/test.toml --seeds 64 --shard 2/2 --out 2.json").exits_with(0);
 
     let mut running = Running::start(&directory, first);
     running.wait_until(|_| saved_seeds(&directory, "1.json") > 0);
@@ -237,14 +237,14 @@ fn killed_and_continued_shard_merges_to_the_report_of_one_process() {
     directory.run(merge).assert_error("shard 1/2 was interrupted after");
 
     directory
-        .run(&first.replace("24", "26"))
-        .assert_error("the number of seeds differs (24 and 26)");
-    directory.run(first).assert_passes_with("12 seeds passed");
+        .run(&first.replace("64", "66"))
+        .assert_error("the number of seeds differs (64 and 66)");
+    directory.run(first).assert_passes_with("32 seeds passed");
     let file = directory.read("1.json");
-    directory.run(first).assert_passes_with("12 seeds passed");
+    directory.run(first).assert_passes_with("32 seeds passed");
     assert_eq!(directory.read("1.json"), file);
 
-    let single = directory.run("run in/test.toml --seeds 24 --json").exits_with(0).json();
+    let single = directory.run("run in/test.toml --seeds 64 --json").exits_with(0).json();
     assert_eq!(untimed(directory.run(merge).exits_with(0).json()), untimed(single));
 
     directory.edit("in/test.toml", "requests = 12", "requests = 11");

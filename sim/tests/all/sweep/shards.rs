@@ -160,19 +160,25 @@ fn merge_counts_and_shrinks_each_distinct_failure() {
 #[test]
 fn terminated_and_killed_shard_continues_to_the_report_of_one_sweep() {
     let checkout = Checkout::new();
-    let sweep = "sim --seeds 24 --nodes 3 --ops 20 --jobs 1";
+    let sweep = "sim --seeds 8 --nodes 3 --ops 20 --jobs 1";
     let shard = format!("{sweep} --shard 1/1 --out 1.json --resume");
-    let signal_after_a_save = |signal| {
+
+    // The log of one seed is a pipe, which holds the shard back until it has its signal.
+    let signal_before_seed = |signal, seed: u64| {
+        let previous = seed - 1;
         format!(
-            "touch 1.json; cp 1.json before; {shard} &
-             while cmp -s 1.json before; do kill -0 $!; sleep 0.01; done
-             kill -{signal} $!; wait $!"
+            "mkdir {signal}; mkfifo {signal}/seed-{seed}.log; {shard} --logs {signal} & shard=$!
+             until [ -e {signal}/seed-{previous}.log ]; do kill -0 $shard; sleep 0.01; done
+             kill -{signal} $shard
+             cat > /dev/null 2>&1 < {signal}/seed-{seed}.log & reader=$!
+             code=0; wait $shard || code=$?
+             kill $reader || true; exit $code"
         )
     };
 
-    let text = checkout.exits(143, &signal_after_a_save("TERM"));
+    let text = checkout.exits(143, &signal_before_seed("TERM", 2));
     assert!(text.contains("verdict: none: SIGTERM interrupted shard 1/1"), "{text}");
-    checkout.exits(137, &signal_after_a_save("KILL"));
+    checkout.exits(137, &signal_before_seed("KILL", 6));
     assert!(checkout.exits(2, "sim merge 1.json").contains("again with --resume"));
     assert!(checkout.exits(2, &format!("{shard} --level all")).contains("cannot resume 1.json"));
 
