@@ -1,4 +1,4 @@
-# One sweep in 16 shards. See docs/verification/schedulers.md.
+# One sweep of the store in 16 shards. See docs/verification/schedulers.md.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -11,17 +11,17 @@ spec:
   backoffLimitPerIndex: 3
   podFailurePolicy:
     rules:
-      # A failing seed (1) or an invalid option (2) would only fail again.
-      - action: FailIndex
-        onExitCodes:
-          containerName: sim
-          operator: In
-          values: [1, 2]
       # An eviction does not count as an attempt.
       - action: Ignore
         onPodConditions:
           - type: DisruptionTarget
             status: "True"
+      # A failing seed (1) or an invalid option (2) would only fail again. After any other end, the next pod continues the shard.
+      - action: FailIndex
+        onExitCodes:
+          containerName: sim
+          operator: In
+          values: [1, 2]
   template:
     spec:
       restartPolicy: Never
@@ -33,7 +33,7 @@ spec:
           args:
             - |
               shard=$((JOB_COMPLETION_INDEX + 1))
-              exec sim --seeds 100000 --jobs 4 --shard "$shard/16" --out "/shards/$shard.json"
+              exec sim --seeds 100000 --jobs 4 --shard "$shard/16" --out "/shards/$shard.json" --resume
           resources:
             requests:
               cpu: "4"

@@ -7,6 +7,13 @@ use std::{
 
 use crate::{cargo::cargo, documents::root};
 
+/// The arguments that select the build of `cargo sim-quick`.
+pub const QUICK_BUILD: [&str; 3] = [
+    "--config=target.'cfg(all())'.rustflags=['--cfg','madsim']",
+    "--target-dir=target/sim",
+    "--no-default-features",
+];
+
 /// Runs cargo with its progress on the terminal, asserts that it succeeds, and returns its standard output.
 pub fn run_cargo(args: &[&str]) -> String {
     // The test runner captures `eprintln!`, but neither this nor cargo's progress.

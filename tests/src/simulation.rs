@@ -33,6 +33,11 @@ static SIMULATOR: LazyLock<PathBuf> = LazyLock::new(|| {
     env::var_os("ORRERY_SIM_BIN").map_or_else(|| build("orrery-sim"), PathBuf::from)
 });
 
+/// Returns the path of `orrery-sim`, which cargo builds on first use.
+pub fn simulator() -> &'static Path {
+    &SIMULATOR
+}
+
 /// Returns a program, which is installed if it is missing. If that fails, reports the test as skipped.
 fn installed(program: &str) -> Option<PathBuf> {
     let install = match program {
@@ -56,7 +61,7 @@ fn installed(program: &str) -> Option<PathBuf> {
 }
 
 /// Returns whether programs can be simulated here. If not, reports the test as skipped.
-fn is_supported() -> bool {
+pub fn is_supported() -> bool {
     let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
     if !is_supported {
         crate::skip("unmodified programs run only on Linux for x86-64");

@@ -1,14 +1,10 @@
 //! A sample of each engine, for plain `cargo test`. None is long enough to repay optimization.
 
 use serde_json::Value;
-use tests::{documents::read, engines::run_cargo};
-
-/// The arguments that select the build of `cargo sim-quick`.
-const QUICK_BUILD: [&str; 3] = [
-    "--config=target.'cfg(all())'.rustflags=['--cfg','madsim']",
-    "--target-dir=target/sim",
-    "--no-default-features",
-];
+use tests::{
+    documents::read,
+    engines::{QUICK_BUILD, run_cargo},
+};
 
 const MODELS: [&str; 2] = ["session", "tombstones"];
 

@@ -58,4 +58,9 @@ fn manifests_match_the_schemas_of_the_kubernetes_api() {
         let report = run(Command::new(&validate).arg("--strict").arg(&file));
         assert_eq!(report.matches(" passed ").count(), objects, "{report}");
     }
+
+    for job in ["sweep/sim-job.yaml", "sweep/orrery-sim-job.yaml"] {
+        let report = run(Command::new(&validate).arg("--strict").arg(deploy(job)));
+        assert_eq!(report.matches(" passed ").count(), 1, "{report}");
+    }
 }

@@ -1,5 +1,6 @@
 //! The packages under `deploy/`: the Debian package, the wheel and archive of `orrery-sim`, the GitHub Action, the
-//! container's entry point and the Kubernetes manifests. No container engine takes part: the scripts run as ordinary processes.
+//! container's entry point, the Kubernetes manifests and the sweeps on schedulers. No container engine takes part: the scripts
+//! run as ordinary processes.
 
 mod action;
 mod api_server;
@@ -10,5 +11,6 @@ mod lints;
 mod pre_stop;
 mod scaling;
 mod stateful_set;
+mod sweeps;
 mod tools;
 mod wheel;

@@ -265,7 +265,8 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         Step::new("package", Last, package, graph.all_code()),
         ignored("deb", "operations", "packaging::debian::").reading(paths(PAGES)),
         ignored("wheel", "operations", "packaged_"),
-        ignored("manifests", "operations", "packaging::lints::manifests_"),
+        ignored("manifests", "operations", "::manifests_"),
+        ignored("slurm", "operations", "packaging::sweeps::slurm::"),
         ignored("upgrade", "compatibility", "upgrade::"),
         tests("third-party", &third_party).part_of(&["unmodified"]),
         ignored("found-bugs", "servers", "found_bugs::")
