@@ -84,6 +84,18 @@ fn spent_budget_finishes_a_shard_until_it_is_raised() {
 }
 
 #[test]
+fn stored_file_of_version_2_continues() {
+    let dir = tempdir().unwrap();
+    let paths = [dir.path().join("1.json")];
+    let whole = seeds(6, 5);
+    fs::write(&paths[0], include_str!("version-2.json")).unwrap();
+    assert_eq!(shard::merge(&paths).unwrap().swept.seeds, 1);
+
+    resumed(&paths[0], &whole, None).sweep(invented, |_| {}).unwrap();
+    assert_same(&shard::merge(&paths).unwrap().swept, &sweep(&whole, invented, |_| {}).unwrap());
+}
+
+#[test]
 fn file_of_another_shard_sweep_or_build_is_not_resumed() {
     let dir = tempdir().unwrap();
     let path = dir.path().join("1.json");
