@@ -291,7 +291,9 @@ impl Command {
         let executable = Executable::find(&on_host)?.path;
 
         let aliases = Aliases::around(self.directory.as_deref().unwrap_or(".".as_ref()));
-        job.recipe.aliases = Arc::new(aliases.with_outputs_of(executable.as_ref()));
+        let cargo = self.path_variables.get("CARGO").map(Path::new);
+        let aliases = aliases.with_outputs_of(executable.as_ref()).with_toolchain_of(cargo);
+        job.recipe.aliases = Arc::new(aliases);
         for (name, paths) in &self.path_variables {
             let value = literal(&job.recipe.aliases.shown_list(paths));
             job.recipe.environment.entry(name.clone()).or_insert(value);

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `/sim-host/project` | The project that holds the test |
 //! | `/sim-host/build-output` | Cargo's `target`, if that is outside the project |
+//! | `/sim-host/toolchain` | The Rust toolchain that has built a test program |
 //! | `/sim-host/test-programs` | The test programs that the cache keeps |
 //! | `/sim-host/user-home` | The user's home directory |
 //!
@@ -24,6 +25,7 @@ use super::{
 pub(crate) const ALIAS_DIRECTORY: &str = "/sim-host";
 pub(crate) const PROJECT: &str = "/sim-host/project";
 const BUILD_OUTPUT: &str = "/sim-host/build-output";
+const TOOLCHAIN: &str = "/sim-host/toolchain";
 const TEST_PROGRAMS: &str = "/sim-host/test-programs";
 const USER_HOME: &str = "/sim-host/user-home";
 
@@ -77,6 +79,14 @@ impl Aliases {
             && self.project().is_none_or(|project| !outputs.starts_with(project))
         {
             self.add(BUILD_OUTPUT, outputs);
+        }
+        self
+    }
+
+    /// Adds the toolchain whose `bin` has an executable of cargo.
+    pub(crate) fn with_toolchain_of(mut self, cargo: Option<&Path>) -> Self {
+        if let Some(toolchain) = cargo.and_then(|cargo| cargo.ancestors().nth(2)) {
+            self.add(TOOLCHAIN, toolchain);
         }
         self
     }

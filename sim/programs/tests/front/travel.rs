@@ -196,6 +196,27 @@ class Test(unittest.TestCase):
 }
 
 #[test]
+fn cargo_test_sees_no_path_and_no_process_of_the_host() {
+    if !can_run(&["cargo"]) {
+        return;
+    }
+    let test = r#"#[test] fn variables() { println!("{:?}", Vec::from_iter(std::env::vars())); }"#;
+    let manifest =
+        "[workspace]\n[package]\nname = 'shop'\nedition = '2021'\n[lib]\npath = 'lib.rs'";
+
+    let [first, second] = [Directory::new(), Directory::new()].map(|directory| {
+        directory.write("Cargo.toml", manifest);
+        directory.write("lib.rs", test);
+        directory.run("exec --verbose -- cargo test -- --nocapture").exits_with(0)
+    });
+    assert!(first.stdout.contains(r#"("CARGO_MANIFEST_DIR", "/sim-host/project")"#), "{first:?}");
+    assert_eq!(first.stdout, second.stdout);
+
+    let hash = |output: &Output| output.stderr.split_once("hash").unwrap().1.to_owned();
+    assert_eq!(hash(&first), hash(&second));
+}
+
+#[test]
 fn real_paths_and_parents_still_lead_to_their_files() {
     if !can_run(&["sh"]) {
         return;

@@ -31,6 +31,9 @@ const KEPT_VARIABLE: &str = "ORRERY_SIM_KEPT_PROGRAMS";
 /// The variables that describe the user's shell or the hook, even if the tool has changed them.
 const DROPPED_VARIABLES: [&str; 7] =
     ["OLDPWD", "PATH", "PWD", "SHLVL", "_", RECORDS_VARIABLE, KEPT_VARIABLE];
+/// The prefixes of those that describe an installation of Rust. The runner of a target is the hook, whose path has our process id.
+const DROPPED_PREFIXES: [&str; 5] =
+    ["CARGO_HOME", "CARGO_TARGET_X86_64_", "RUSTUP_", "RUST_RECURSION_COUNT", "SSL_CERT_"];
 /// The prefixes of the variables that cargo sets for a test. We have the same values if a test of that package has started us.
 const PACKAGE_VARIABLES: [&str; 3] = ["CARGO_BIN_EXE_", "CARGO_MANIFEST_", "CARGO_PKG_"];
 const KEPT_PROGRAM: EntryKind = EntryKind { extension: "test", max_bytes: 1 << 30 };
@@ -106,8 +109,9 @@ impl Recording {
 
 fn is_set_by_tool(name: &str, value: &str) -> bool {
     let is_inherited = env::var_os(name).is_some_and(|own| own == value);
-    let is_of_package = PACKAGE_VARIABLES.iter().any(|prefix| name.starts_with(prefix));
-    !DROPPED_VARIABLES.contains(&name) && (is_of_package || !is_inherited)
+    let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let is_dropped = DROPPED_VARIABLES.contains(&name) || has_prefix(&DROPPED_PREFIXES);
+    !is_dropped && (has_prefix(&PACKAGE_VARIABLES) || !is_inherited)
 }
 
 /// Records a test program, if a tool has started this process as its hook.
