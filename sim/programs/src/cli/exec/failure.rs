@@ -87,6 +87,13 @@ impl Failure<'_> {
 
         let name = format!("seed-{}.toml", self.run.output.seed);
         let path: PathBuf = [SAVE_DIRECTORY, &name].iter().collect();
+
+        // An earlier search may have shrunk the same seed further.
+        let is_shorter = |saved: Schedule| saved.stalls().len() < schedule.stalls().len();
+        if interrupt::received().is_some() && Schedule::read(&path).is_ok_and(is_shorter) {
+            return remark(&format!("{} already has fewer stalls, and is kept", path.display()));
+        }
+
         match create_tagged_directory(SAVE_DIRECTORY.as_ref())
             .and_then(|()| fs::write(&path, schedule.text()))
         {
