@@ -336,13 +336,15 @@ impl Output {
         let html = self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
         let is_written = write(&html, &timeline::html::<Adapter>(scenario, verdict)).is_ok();
 
-        let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
-        let replay = self.command(SCENARIO_VARIABLE, &path.to_string_lossy(), "replay");
+        // A relative path also works in another checkout, but a test runs in the directory of its package.
+        let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
+        let named = if self.is_command_line { path } else { &absolute };
+        let replay = self.command(SCENARIO_VARIABLE, &named.to_string_lossy(), "replay");
         Err(Box::new(Failure {
             violation,
             seed: None,
             story: Some(story),
-            scenario: Some(path),
+            scenario: Some(absolute),
             report: is_written.then_some(html),
             replay: Some(replay),
             others: Vec::new(),
@@ -407,6 +409,12 @@ pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
 
     let mut plan = scenario::parse(text.trim_start_matches('\u{feff}'), checks)
         .map_err(|error| invalid(&error))?;
+    if !plan.operations.is_empty() && !checks.has_clients() {
+        return Err(invalid(
+            &"the scenario has requests, but this test has no workload; replay it with the test that saved it",
+        ));
+    }
+
     plan.cluster.host_reads = plan.extension.saved_run.is_some().then(HostReads::default);
     Ok(plan)
 }

@@ -80,6 +80,25 @@ fn story_ends_with_three_lines_on_many_differences() {
 }
 
 #[test]
+fn test_without_a_workload_refuses_a_scenario_with_requests() {
+    let test = "role = [{ name = 'node' }]\ncheck = [{ name = 'true', role = 'node', command = ['true'] }]";
+    let Some(directory) = Directory::with_test(test) else { return };
+
+    let network = "(usual: (latency_us: (100, 500), loss: 0, duplicate: 0, reorder: 0), links: [])";
+    let scenario = |operations| {
+        format!(
+            "(seed: 0, network: {network}, operations: [{operations}], faults: [], heal_at_ms: 100, converge_within_ms: 1000, \
+             cluster: (nodes: 1, roles: [(name: \"node\", nodes: 1, spares: 0)], sync_us: (1, 2), client_timeout_us: 1000))"
+        )
+    };
+    directory.write("saved.ron", scenario(""));
+    directory.run("replay test.toml saved.ron").exits_with(0);
+
+    directory.write("saved.ron", scenario("(client: 1, after_us: 0, node: 1, action: ())"));
+    directory.run("replay test.toml saved.ron").assert_error("this test has no workload");
+}
+
+#[test]
 fn run_finds_a_lost_race_with_another_order() {
     if !can_run(&["sh", "sleep"]) {
         return;
