@@ -22,6 +22,8 @@ struct Reads {
     listings: BTreeMap<String, u64>,
     /// The real path of each directory that programs see at another.
     aliases: BTreeMap<String, String>,
+    /// The path at which programs see the user's project, with a final slash.
+    project: Option<String>,
 }
 
 impl HostReads {
@@ -56,6 +58,19 @@ impl HostReads {
     /// Records that programs see the directory `real` at the path `shown`.
     pub fn add_alias(&self, shown: &str, real: &str) {
         self.lock().aliases.insert(shown.into(), real.into());
+    }
+
+    /// Records that the files below a path are the user's own, and so are a part of the test.
+    pub fn set_project(&self, shown: &str) {
+        self.lock().project = Some(format!("{shown}/"));
+    }
+
+    /// Returns the files of the project, without the directories and the bytecode, which differ between its checkouts.
+    pub(crate) fn project_files(&self) -> Vec<String> {
+        let Reads { paths, project, .. } = &*self.lock();
+        let is_own = |path: &&String| project.as_ref().is_some_and(|it| path.starts_with(it));
+        let is_source = |path: &&String| !path.ends_with("/.") && !path.ends_with(".pyc");
+        paths.iter().filter(is_own).filter(is_source).cloned().collect()
     }
 
     pub(crate) fn paths(&self) -> BTreeSet<String> {

@@ -75,12 +75,9 @@ impl Simulation {
         self.validate()?;
         invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
 
-        // A shard that is finished, or whose file is refused, needs no rehearsal.
-        if let Some(args) = invocation.sweep()
-            && let Some(shard) = self.open_shard(args)?
-            && let Some(ended) = shard.finished()
-        {
-            return Ok(self.shard_outcome(&shard, ended, &invocation));
+        // Most reasons to refuse a shard's file need no rehearsal. A change to the project's files does, even if the shard is finished.
+        if let Some(args) = invocation.sweep() {
+            self.open_shard(args)?;
         }
 
         let is_displayed = self.output.prints_progress && self.checks.run_settings().is_costly;

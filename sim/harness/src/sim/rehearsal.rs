@@ -8,6 +8,7 @@ use crate::{
     node::{checks::CONFIGURATION, role::Purpose},
     record::{
         cpu_time::CpuUsage,
+        host_reads::HostReads,
         tally::{Tally, Topic},
     },
     runner::{Runner, director::START_UP_US},
@@ -31,7 +32,7 @@ impl Simulation {
 
     /// Measures the costs, the sites and the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn probe(&self, runner: &Runner) -> Result<Tally, Box<Failure>> {
+    pub(super) fn probe(&self, runner: &Runner, reads: &HostReads) -> Result<Tally, Box<Failure>> {
         quiet_this_thread();
 
         // The test's own clients have no timeout, and might wait for a paused node forever.
@@ -40,16 +41,19 @@ impl Simulation {
         }
 
         self.begin_stage("probe of recovery");
-        Ok(runner.run(self.settings.probe(&self.checks), None, false).tally)
+        let mut plan = self.settings.probe(&self.checks);
+        plan.cluster.host_reads = Some(reads.clone());
+        Ok(runner.run(plan, None, false).tally)
     }
 
     /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn rehearse(&self, runner: &Runner) -> Result<u64, Box<Failure>> {
+    pub(super) fn rehearse(&self, runner: &Runner, reads: &HostReads) -> Result<u64, Box<Failure>> {
         quiet_this_thread();
         self.begin_stage("rehearsal");
         let mut plan = self.settings.rehearsal(&self.checks);
         plan.cluster.checks.known_failures.clear();
+        plan.cluster.host_reads = Some(reads.clone());
         let verdict = runner.run(plan, None, true);
 
         if let Some(violation) = &verdict.violation {

@@ -21,8 +21,9 @@ use crate::{
     verdict::failure::{Failure, invalid},
 };
 
-/// The setting of a shard's identity that holds what the rehearsal has measured.
+/// The settings of a shard's identity that hold what the rehearsal has measured, and what it has read.
 const REHEARSAL: &str = "rehearsal";
+const PROJECT_FILES: &str = "files of the project";
 
 impl Simulation {
     /// Returns what the shards of a sweep must have in common.
@@ -41,12 +42,13 @@ impl Simulation {
             .given_settings
             .as_ref()
             .map(|_| (REHEARSAL.into(), format!("{:?}", self.settings)));
+        let project = self.project_hash.map(|hash| (PROJECT_FILES.into(), format!("{hash:016x}")));
         let fingerprints = self.checks.fingerprints().into_iter();
         let programs = fingerprints.map(|(role, hash)| (format!("program of {role}"), hash));
 
         Identity {
             build: shard::build_id(),
-            settings: options.into_iter().chain(rehearsal).chain(programs).collect(),
+            settings: options.into_iter().chain(rehearsal).chain(project).chain(programs).collect(),
         }
     }
 
@@ -59,7 +61,8 @@ impl Simulation {
             return Ok(Some(run));
         }
 
-        let unknown = self.given_settings.is_none().then_some(REHEARSAL);
+        let unknown: &[_] =
+            if self.given_settings.is_none() { &[REHEARSAL, PROJECT_FILES] } else { &[] };
         run.resume_ignoring(unknown).map(Some).map_err(invalid)
     }
 
@@ -81,7 +84,7 @@ impl Simulation {
     }
 
     /// `merge` replays the regressions, shrinks the failures, and checks the coverage, so a shard does none of that.
-    pub(super) fn shard_outcome(
+    fn shard_outcome(
         &self,
         shard: &ShardRun,
         (swept, end): (SweepResult, ShardEnd),
@@ -124,7 +127,7 @@ impl Simulation {
                 .find(|name| theirs.settings.get(*name) != ours.settings.get(*name));
             let difference = setting.map_or("build", String::as_str);
             return Err(invalid(format!(
-                "{} and this program differ in their {difference}",
+                "{} and this program differ in their {difference}; merge with the test and the build that wrote the shards, or run them again",
                 files[0].display()
             )));
         }

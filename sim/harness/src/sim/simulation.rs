@@ -23,6 +23,8 @@ pub(super) struct Simulation {
     pub(super) settings: Settings,
     /// The settings as the test has given them, if a rehearsal has changed them.
     pub(super) given_settings: Option<Settings>,
+    /// A hash of the project's files that the rehearsal and the probe have read.
+    pub(super) project_hash: Option<u64>,
     pub(super) checks: Checks,
     pub(super) output: Output,
     /// The file for the page of a sweep, if it gets one.
@@ -57,6 +59,7 @@ impl Simulation {
         let mut simulation = Self {
             settings: Settings::default(),
             given_settings: None,
+            project_hash: None,
             checks: Checks::new(node_type),
             output: Output::of_current_test(),
             sweep_page: None,

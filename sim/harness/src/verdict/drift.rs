@@ -58,6 +58,12 @@ pub(crate) fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
     plan.extension.host_files = files;
 }
 
+/// Hashes the project's files that a run has read.
+pub(crate) fn hash_of_project(reads: &HostReads) -> u64 {
+    let describe = |path: String| format!("{path} {:?}", hash_of(&path, reads).ok());
+    hash_of_names(reads.project_files().into_iter().map(describe))
+}
+
 fn log_hash(verdict: &Verdict<Adapter>) -> String {
     format!("{:016x}", verdict.hash)
 }
@@ -145,10 +151,10 @@ pub(crate) fn changed_programs(plan: &Plan) -> Vec<String> {
                 "The scenario was saved with another image of {role}, {digest}, so the run may differ."
             )),
             None if saved.is_some() => format!(
-                "The settings of {role}, or the host's files that it mounts, differ from those that the scenario was saved with, so the run may too."
+                "The settings of {role}, or the host's files that it mounts, differ from those that the scenario was saved with."
             ),
             None => format!(
-                "The program of {role}, its command or its files differ from those that the scenario was saved with, so the run may too."
+                "The program of {role}, its command or its files differ from those that the scenario was saved with."
             ),
         }
     };

@@ -93,6 +93,25 @@ fn shards_merge_into_one_verdict() {
 }
 
 #[test]
+fn shard_is_refused_after_a_change_to_a_file_of_the_project() {
+    if !can_run(&["sh", "sleep"]) {
+        return;
+    }
+    let directory = with_client(&COUNTER.replace("STEP", "1"));
+    directory.write("in/unused.sh", "# one");
+    directory.edit("in/test.toml", "exec sleep 1000", ". {here}/unused.sh; exec sleep 1000");
+
+    let shard = "run in/test.toml --shard 1/1 --out in/1.json --resume";
+    directory.run(shard).exits_with(0);
+    directory.run(shard).exits_with(0);
+    directory.run("merge in/test.toml in/1.json").exits_with(0);
+
+    directory.write("in/unused.sh", "# two");
+    directory.run(shard).assert_error("files of the project differs");
+    directory.run("merge in/test.toml in/1.json").assert_error("in their files of the project");
+}
+
+#[test]
 fn broken_client_program_is_named_and_gives_no_verdict() {
     if !can_run(&["sh", "sleep"]) {
         return;

@@ -99,7 +99,7 @@ pub enum ShardError {
     },
     /// The file that a shard should continue comes from another shard, sweep or build.
     #[error(
-        "cannot resume {path}: {difference}. It is unchanged; use the command and the build that wrote it, or delete it \
+        "cannot resume {path}: {difference}. The file is unchanged; use the test and the build that wrote it, or delete it \
          to start again"
     )]
     #[non_exhaustive]

@@ -84,11 +84,11 @@ impl ShardRun {
     ///
     /// The file is unreadable or damaged, or comes from another shard, sweep or build.
     pub fn resume(self) -> Result<Self, ShardError> {
-        self.resume_ignoring(None)
+        self.resume_ignoring(&[])
     }
 
-    /// Like [`Self::resume`], for a caller that does not know one setting of its identity yet.
-    pub(crate) fn resume_ignoring(mut self, setting: Option<&str>) -> Result<Self, ShardError> {
+    /// Like [`Self::resume`], for a caller that does not know some settings of its identity yet.
+    pub(crate) fn resume_ignoring(mut self, unknown: &[&str]) -> Result<Self, ShardError> {
         self.next_save = Some(Mutex::new(Instant::now()));
         if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() > 0) {
             return Ok(self);
@@ -96,7 +96,7 @@ impl ShardRun {
 
         let mut contents = Contents::decode(&self.path, &file::read(&self.path)?)?;
         let theirs = &mut contents.header;
-        theirs.identity.settings.retain(|name, _| Some(name.as_str()) != setting);
+        theirs.identity.settings.retain(|name, _| !unknown.contains(&name.as_str()));
         let other_shard = (theirs.shard != self.header.shard)
             .then(|| format!("it holds shard {}, and not {}", theirs.shard, self.header.shard));
         if let Some(difference) = other_shard.or_else(|| theirs.difference(&self.header)) {

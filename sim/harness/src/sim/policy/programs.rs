@@ -65,13 +65,20 @@ impl Policy for ProgramPolicy<'_> {
         }
 
         sim.given_settings = Some(sim.settings.clone());
-        let ready_ms = sim.guard(|sim, runner| runner.cancellable(|| sim.rehearse(runner)))?;
+        let reads = HostReads::default();
+        let shared = reads.clone();
+        let ready_ms =
+            sim.guard(move |sim, runner| runner.cancellable(|| sim.rehearse(runner, &shared)))?;
         if !sim.has_warm_up {
             // Other seeds take somewhat longer.
             sim.settings.warm_up_ms = (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
         }
 
-        let tally = sim.guard(|sim, runner| runner.cancellable(|| sim.probe(runner)))?;
+        let shared = reads.clone();
+        let tally =
+            sim.guard(move |sim, runner| runner.cancellable(|| sim.probe(runner, &shared)))?;
+        sim.project_hash = Some(drift::hash_of_project(&reads));
+
         let steering = &mut sim.settings.steering;
         steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
         steering.costs = Costs::of(&tally);

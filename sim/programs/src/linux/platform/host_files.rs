@@ -63,6 +63,7 @@ pub(crate) struct HostFiles {
 impl HostFiles {
     pub(crate) fn new(launch: &Launch) -> Self {
         if let Some(reads) = &launch.host_reads {
+            reads.set_project(PROJECT);
             for alias in launch.aliases.iter() {
                 reads.add_alias(alias.shown, &alias.real);
             }
