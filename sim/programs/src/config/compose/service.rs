@@ -51,6 +51,10 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
         .map_err(|_| format!("{:?} is not a duration", excerpt(text.as_bytes())))
 }
 
+/// Compose names the image of a service without `image` after its project, and so by default after the checkout.
+const NAMING_ADVICE: &str =
+    "\nIf it was built in a directory of another name, set COMPOSE_PROJECT_NAME to that name";
+
 fn find_image(name: &str, document: &Document, inputs: &Inputs<'_>) -> Result<Arc<Image>, String> {
     let reference_of = |name: &str| {
         let image = document.services[name].image.clone();
@@ -62,7 +66,9 @@ fn find_image(name: &str, document: &Document, inputs: &Inputs<'_>) -> Result<Ar
     let mut services = document.services.iter();
     match services.find(|(other, it)| it.build.is_some() && reference_of(other) == reference) {
         Some((builder, _)) => inputs.sources.find_built(&reference).map_err(|cause| {
-            format!("{cause}\nBuild it first{saving}, with: {} build {builder}", document.command)
+            let command = format!("{} build {builder}", document.command);
+            let naming = if document.services[name].image.is_none() { NAMING_ADVICE } else { "" };
+            format!("{cause}\nBuild it first{saving}, with: {command}{naming}")
         }),
         None => inputs.sources.find(&reference),
     }
