@@ -75,6 +75,18 @@ fn cache_is_reused_until_it_is_damaged_or_stale_and_changes_no_log() {
 }
 
 #[test]
+fn gap_of_a_set_up_is_listed_also_from_the_cache() {
+    let text = TEST.replace("cp {here}/input", "true < /dev/stdout; cp {here}/input");
+    let Some(directory) = prepared(&text) else { return };
+
+    for _ in 0..2 {
+        directory
+            .run("run test.toml --seeds 2 --verbose")
+            .assert_passes_with("db: in its set-up, opens a stream again");
+    }
+}
+
+#[test]
 fn broken_step_is_named_with_its_log() {
     let setup = r#"["ln", "data", "copy"]"#;
     for (from, to, errors) in [

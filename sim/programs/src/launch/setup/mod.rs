@@ -65,7 +65,7 @@ impl Disks {
         })?;
 
         for gap in &disk.reports.gaps {
-            machine.not_checked(&format!("its set-up {gap}"));
+            machine.not_checked(&format!("in its set-up, {gap}"));
         }
         if let Some(reads) = machine.host_reads() {
             for path in disk.host_files() {
