@@ -118,6 +118,14 @@ fn refusals_are_reported_and_reach_nothing_real() {
 }
 
 #[test]
+fn extended_attributes_are_reported_except_for_access_control_lists() {
+    require_support!();
+    let expected = ["descriptor", "link", "path"]
+        .map(|way| format!("node: was refused the extended attribute \"user.by_{way}\""));
+    assert_eq!(Test::of(probe("extended_attributes")).repeats(), expected);
+}
+
+#[test]
 fn changes_to_a_temporary_directory_of_the_host_reach_only_a_copy() {
     require_support!();
     let host = tempfile::tempdir_in("/tmp").unwrap();

@@ -11,7 +11,8 @@ use super::{
 const REFERENCE: &str = include_str!("../../../../docs/reference/system-calls.md");
 
 /// The cases with a test of their own that make further calls.
-const OTHER_CASES: [&str; 2] = ["missing_effects", "renamed_directory_has_its_files"];
+const OTHER_CASES: [&str; 3] =
+    ["extended_attributes", "missing_effects", "renamed_directory_has_its_files"];
 
 fn calls_of(case: &str) -> Vec<String> {
     let directory = tempfile::tempdir().unwrap();

@@ -161,6 +161,8 @@ fn file_calls() -> Vec<Row> {
 
 fn status_calls() -> Vec<Row> {
     const NO_ATTRIBUTES: &str = "The disk has no extended attributes";
+    const NOT_STORED: &str =
+        "Fails with EOPNOTSUPP, and is listed under `not checked` unless it sets an ACL";
 
     vec![
         emulated(Sysno::stat, status::stat),
@@ -188,6 +190,9 @@ fn status_calls() -> Vec<Row> {
         emulated(Sysno::utime, attributes::utime),
         emulated(Sysno::utimes, attributes::utimes),
         emulated(Sysno::utimensat, attributes::utimensat),
+        partial(Sysno::setxattr, attributes::setxattr, NOT_STORED),
+        partial(Sysno::lsetxattr, attributes::setxattr, NOT_STORED),
+        partial(Sysno::fsetxattr, attributes::fsetxattr, NOT_STORED),
         refused(Sysno::getxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
             .shows(0, &[PATH, PATH, POINTER, SIZE]),
         refused(Sysno::lgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
@@ -197,9 +202,6 @@ fn status_calls() -> Vec<Row> {
         refused(Sysno::listxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
         refused(Sysno::llistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
         refused(Sysno::flistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, POINTER, SIZE]),
-        refused(Sysno::setxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
-        refused(Sysno::lsetxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
-        refused(Sysno::fsetxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, PATH]),
         refused(Sysno::removexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
         refused(Sysno::lremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
         refused(Sysno::fremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, PATH]),

@@ -132,6 +132,15 @@ CASE(lock_on_a_file_of_the_host) {
     FAILS(flock(open("/proc/self/exe", O_RDONLY), LOCK_EX | LOCK_NB), EWOULDBLOCK);
 }
 
+// Only for the supervisor, because most real disks have them.
+CASE(extended_attributes) {
+    int fd = creat("a", 0666);
+    FAILS(setxattr("a", "user.by_path", "", 0, 0), ENOTSUP);
+    FAILS(lsetxattr("a", "user.by_link", "", 0, 0), ENOTSUP);
+    FAILS(fsetxattr(fd, "user.by_descriptor", "", 0, 0), ENOTSUP);
+    FAILS(fsetxattr(fd, "system.posix_acl_access", "", 0, 0), ENOTSUP);
+}
+
 CASE(private_memory) {
     char *page = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     *page = 'x';

@@ -1,4 +1,4 @@
-//! The calls that change the mode, the owner, the times and the length of a file.
+//! The calls that change the mode, the owner, the times, the length and the extended attributes of a file.
 
 use std::rc::Rc;
 
@@ -298,6 +298,24 @@ pub(crate) fn fallocate(
     }
     description.report(InotifyMask::MODIFY);
     OK
+}
+
+pub(crate) fn setxattr(kernel: &mut Kernel, _path: PathPtr, name: PathPtr) -> Outcome {
+    refuse_extended_attribute(kernel, name)
+}
+
+pub(crate) fn fsetxattr(kernel: &mut Kernel, _fd: Fd, name: PathPtr) -> Outcome {
+    refuse_extended_attribute(kernel, name)
+}
+
+fn refuse_extended_attribute(kernel: &mut Kernel, name: PathPtr) -> Outcome {
+    let name = kernel.load_path(name)?;
+
+    // `cp -p` and `sed -i` set a mode as an ACL first, and then fall back to `chmod`.
+    if name.starts_with("system.posix_acl_") {
+        return Err(Errno::ENOTSUP);
+    }
+    kernel.recorder.refuse(format_args!("the extended attribute {name:?}"), Errno::ENOTSUP)
 }
 
 fn set_length(kernel: &mut Kernel, file: &OwnFile, length: u64) -> Outcome {
