@@ -302,7 +302,7 @@ impl Detector {
             && entry.key().0 <= now
         {
             let timer = entry.remove();
-            self.drive(env, |swim, runtime| swim.handle_timer(timer, runtime));
+            self.drive(env, |swim, runtime| swim::fire(swim, timer, runtime));
         }
         if self.is_all_alive() {
             self.tick_count = self.tick_count.wrapping_add(1);

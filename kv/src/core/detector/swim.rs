@@ -93,6 +93,22 @@ pub(super) fn run(
     result
 }
 
+/// Fires a timer of SWIM, unless it ends a suspicion that the member has refuted.
+///
+/// foca would tell that member that it is down. Two members that renew their identities at once then ignore each other's probes.
+pub(super) fn fire(
+    swim: &mut Swim,
+    timer: foca::Timer<SwimIdentity>,
+    effects: &mut Effects,
+) -> Result<(), foca::Error> {
+    if let foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer
+        && swim.iter_members().any(|it| it.id() == member_id && it.incarnation() > *incarnation)
+    {
+        return Ok(());
+    }
+    swim.handle_timer(timer, effects)
+}
+
 /// Returns a message's addressee and its number of updates, or `None` if the encoding is not canonical, even if foca's
 /// codec would accept it.
 pub(super) fn addressee_and_updates(bytes: &[u8]) -> Option<(SwimIdentity, u16)> {

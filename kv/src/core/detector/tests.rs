@@ -580,6 +580,27 @@ fn node_that_has_just_renewed_its_identity_detects_failures() {
 
 /// Either half could be the partitioned one.
 #[test]
+fn refuted_suspicion_renews_no_identity() {
+    let mut cluster = Cluster::new(2);
+    cluster.advance(Micros(10 * PERIOD.0), &[1, 2]);
+
+    // Each loses one probe, and so suspects the other.
+    for _ in 0..TICKS_PER_PERIOD {
+        cluster.world.now += PERIOD.0 / TICKS_PER_PERIOD;
+        cluster.step(1, DetectorInput::Timer);
+        cluster.step(2, DetectorInput::Timer);
+        cluster.world.sent.clear();
+    }
+    cluster.advance(Micros(10 * PERIOD.0), &[1, 2]);
+
+    for detector in &cluster.detectors {
+        let peer = detector.swim.iter_members().next().unwrap();
+        assert_eq!((peer.state(), peer.id().revivals), (State::Alive, 0));
+        assert!(peer.incarnation() > 0, "it has refuted a suspicion");
+    }
+}
+
+#[test]
 fn even_split_reports_no_member_gone() {
     let mut cluster = Cluster::new(4);
     cluster.advance(Micros(10_000), &[1, 2, 3, 4]);
