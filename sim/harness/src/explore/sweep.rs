@@ -133,7 +133,7 @@ pub(crate) enum Reruns {
     ByCaller,
 }
 
-/// What a sweep does after SIGINT or SIGTERM, if the process catches them.
+/// The response of a sweep to SIGINT or SIGTERM, if the process catches them.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum OnSignal {
     Continue,

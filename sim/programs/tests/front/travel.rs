@@ -156,7 +156,8 @@ fn race_in_an_image_replays_for_another_user() {
         ("last.sh", race),
     ]);
     for checkout in &checkouts {
-        let (image, compose) = (tools.path("small.tar"), tools.path("bin/docker-compose"));
+        let image = tools.path("small.tar");
+        let compose = tools.path("bin/docker-compose");
         checkout.shell(&format!("cp '{}' . && cp '{}' ~/bin", image.display(), compose.display()));
         checkout.shell("mkdir mounted && cp -p last.sh mounted");
     }

@@ -128,7 +128,7 @@ pub(super) struct Contents {
     pub(super) remainder: Option<Remainder>,
 }
 
-/// What is needed to continue a shard that has work left.
+/// The state from which a shard that has work left continues.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Remainder {
     pub(super) finished: Offsets,
