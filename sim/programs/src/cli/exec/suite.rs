@@ -42,9 +42,14 @@ impl Suite {
         }
 
         if let Some(reference) = &arguments.image {
-            let job = prepare(in_image(reference, arguments)?, arguments)?;
+            // The image has its own tools and variables, so its runner only serves to interpret the results.
+            let settings = image_settings(reference, arguments)?;
+            let runner = runner_in_image(&settings, &arguments.command);
+
+            let command = Command::of_image(Ok(settings)).args(&arguments.command);
+            let job = prepare(command, arguments)?;
             return Ok(Self {
-                runner: None,
+                runner,
                 programs: vec![Program { name: None, job }],
                 _scratch: None,
             });
@@ -122,17 +127,29 @@ impl Suite {
     }
 }
 
-fn in_image(reference: &str, arguments: &Exec) -> Result<Command, String> {
+fn image_settings(reference: &str, arguments: &Exec) -> Result<Settings, String> {
     let mounts = arguments.mount.iter().map(|text| parse_mount(text)).collect::<Result<_, _>>()?;
-    let settings = Settings {
+    Ok(Settings {
         entrypoint: arguments.entrypoint.clone().map(|program| vec![program]),
         user: arguments.user.clone(),
         directory: arguments.workdir.clone(),
         mounts,
         excluded: Path::new(SAVE_DIRECTORY).canonicalize().into_iter().collect(),
         ..Settings::new(Sources::new(Path::new(""), None).find(reference)?)
+    })
+}
+
+/// Returns the runner that a container starts. Without a command of the user's, that of the image applies.
+fn runner_in_image(settings: &Settings, command: &[String]) -> Option<Runner> {
+    let (entrypoint, default_command) = settings.default_words();
+    let command = if command.is_empty() { default_command } else { command };
+    let runner_of = |words: &[String]| {
+        let (program, arguments) = words.split_first()?;
+        Runner::of(program, arguments)
     };
-    Ok(Command::of_image(Ok(settings)).args(&arguments.command))
+
+    // An entrypoint that is not a runner is usually a wrapper, which executes the command.
+    runner_of(&[entrypoint, command].concat()).or_else(|| runner_of(command))
 }
 
 fn parse_mount(text: &str) -> Result<Mount, String> {

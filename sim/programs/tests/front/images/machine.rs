@@ -113,6 +113,30 @@ fn program_that_cannot_start_names_the_cause() {
 }
 
 #[test]
+fn runner_without_tests_has_no_verdict() {
+    let Some(directory) = with_small() else { return };
+    directory.write_script("cargo", r#"echo "test result: ok. $2 passed; 0 failed""#);
+    directory.write_script("pytest", "exit 5");
+    let run = |flags: &str| {
+        let mounts = "--mount cargo:/cargo --mount pytest:/pytest";
+        directory.run(&format!("exec --image small.tar {mounts} {flags}"))
+    };
+
+    run("-- /cargo test 1").assert_passes_with("1 passed");
+    for flags in [
+        "-- /cargo test 0",
+        "--seeds 2 -- /cargo test 0",
+        "--entrypoint /cargo -- test 0",
+        "--entrypoint env -- /cargo test 0",
+    ] {
+        run(flags).assert_error("no test has run");
+    }
+
+    let stderr = run("--seeds 2 -- /pytest").exits_with(5).stderr;
+    assert!(stderr.contains("no verdict: no test has run"), "{stderr}");
+}
+
+#[test]
 fn program_that_links_libvoidstar_reports_its_assertion() {
     let Some(directory) = with_small().filter(|_| can_run(&["cc"])) else { return };
     directory.write(

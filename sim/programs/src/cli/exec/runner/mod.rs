@@ -3,7 +3,7 @@
 //! | Runner | Runs |
 //! | --- | --- |
 //! | [`cargo`], [`go`] | Once on the host, where it builds the test programs and hands each to our [`hook`] |
-//! | Any other | In each seed, with its tests |
+//! | Any other, and each in an image | In each seed, with its tests |
 
 mod cargo;
 mod go;

@@ -60,6 +60,11 @@ fn tests_in(runner: Runner, line: &str) -> Option<i64> {
 
         // Go gives no number. Its warning cancels the `PASS` that follows.
         (Runner::Go, ["testing:", "warning:", "no", "tests", "to", "run"]) => Some(-1),
+        // In an image `go test` itself runs, and may print only one line for each package.
+        (Runner::Go, _) if line.starts_with("ok  \t") => {
+            Some(i64::from(!line.ends_with("[no tests to run]")))
+        }
+        (Runner::Go, _) if line.ends_with("[no test files]") => Some(0),
         (Runner::Go, _) => line.ends_with("PASS").then_some(1),
 
         (Runner::Pytest, [first, ..]) if number(first).is_some() && words.contains(&"in") => {
@@ -103,6 +108,8 @@ mod tests {
             (Runner::Cargo, "test result: \x1b[32mok\x1b[0m. 0 passed; 0 failed; 2 ignored\n"),
             (Runner::Cargo, "one: test\n\n1 test, 0 benchmarks\n"),
             (Runner::Go, "testing: warning: no tests to run\nPASS\n"),
+            (Runner::Go, "ok  \tbank\t0.002s [no tests to run]\n"),
+            (Runner::Go, "?   \tbank\t[no test files]\n"),
             (Runner::Pytest, "===== 2 skipped, 1 warning in 0.01s =====\n"),
             (Runner::Pytest, "3 tests collected in 0.01s\n"),
             (Runner::Unittest, "Ran 0 tests in 0.000s\n\nOK\n"),
@@ -123,6 +130,7 @@ mod tests {
                 "test result: ok. 0 passed; 0 failed\ntest result: ok. 1 passed; 0 failed\n",
             ),
             (Runner::Go, "testing: warning: no tests to run\nPASS\nPASS\n"),
+            (Runner::Go, "?   \tbank/cmd\t[no test files]\nok  \tbank\t0.002s\n"),
             (Runner::Pytest, "1 passed, 2 skipped in 0.01s\n"),
             (Runner::Node, "# pass 0\n# pass 3\n"),
             (Runner::Node, "Tests:       1 skipped, 1 passed, 2 total\n"),
