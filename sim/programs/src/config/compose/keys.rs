@@ -18,18 +18,23 @@ const HARMLESS: &str = "version volumes.*.external volumes.*.driver volumes.*.la
 
 const HONORED_IN_SERVICE: &str = "image build platform profiles \
     entrypoint command environment env_file user group_add working_dir init stdin_open stop_signal stop_grace_period \
-    depends_on healthcheck restart scale deploy.replicas deploy.restart_policy \
+    depends_on restart scale deploy.replicas deploy.restart_policy.condition \
+    healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.start_period healthcheck.retries \
+    healthcheck.disable \
     volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.bind.create_host_path tmpfs read_only \
     secrets.*.source secrets.*.target configs.*.source configs.*.target \
     container_name hostname links extra_hosts network_mode networks.*.aliases networks.*.ipv4_address";
 
-/// These concern the host, its limits or its tools. Or they narrow or widen what a container may do.
+/// These concern the host, its limits or its tools. Or they narrow or widen what a container may do. Or they pace
+/// health checks and restarts, which a run does by itself.
 const HARMLESS_IN_SERVICE: &str = "ports expose labels label_file annotations logging attach develop tty \
     pull_policy pull_refresh_after runtime isolation userns_mode storage_opt \
     cap_add cap_drop privileged security_opt sysctls ulimits cgroup cgroup_parent blkio_config \
     cpus cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset \
     mem_limit mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj pids_limit shm_size \
     deploy.resources deploy.placement deploy.mode deploy.labels deploy.update_config deploy.rollback_config \
+    healthcheck.start_interval \
+    deploy.restart_policy.delay deploy.restart_policy.max_attempts deploy.restart_policy.window \
     deploy.endpoint_mode dns dns_opt dns_search domainname mac_address \
     networks.*.priority networks.*.gw_priority networks.*.mac_address networks.*.driver_opts \
     volumes.*.bind.propagation volumes.*.bind.selinux volumes.*.bind.recursive volumes.*.consistency volumes.*.tmpfs \
@@ -102,4 +107,32 @@ pub(super) fn check(document: &Value) -> Result<BTreeSet<String>, String> {
         "a run cannot honor {}. Remove that, or leave its service out with `without_services`",
         excerpt(walk.refused.join(", ").as_bytes())
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn unread_keys_of_health_checks_and_restart_policies_are_reported() {
+        let healthcheck = json!({
+            "test": ["CMD", "true"], "interval": "5s", "timeout": "1s", "retries": 3, "disable": false,
+            "start_period": "30s", "start_interval": "1s",
+        });
+        let policy = json!({"condition": "any", "delay": "5s", "max_attempts": 3, "window": "1m"});
+        let service = json!({"healthcheck": healthcheck, "deploy": {"restart_policy": policy}});
+
+        let reported = check(&json!({"services": {"web": service}})).unwrap();
+        assert_eq!(
+            Vec::from_iter(reported),
+            [
+                "deploy.restart_policy.delay",
+                "deploy.restart_policy.max_attempts",
+                "deploy.restart_policy.window",
+                "healthcheck.start_interval",
+            ]
+        );
+    }
 }
