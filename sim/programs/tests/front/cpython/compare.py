@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from runner import MARK
+from runner import MARK, is_left_out
 
 MODULES = "os posix socket select signal threading subprocess mmap fcntl shutil time".split()
 MIN_PERCENT = 97
@@ -140,7 +140,8 @@ def native_outcomes(module: str, text: str, cache: Path | None) -> dict[str, str
     """Returns the outcome of each selected test. A cache holds those of the entire module."""
     file = cache / f"{module}-{sys.hexversion:x}.json" if cache else None
     if file and file.exists():
-        return {name: outcome for name, outcome in json.loads(file.read_text()).items() if text in name}
+        cached = json.loads(file.read_text())
+        return {name: outcome for name, outcome in cached.items() if text in name and not is_left_out(name)}
 
     run = run_module(NATIVE, module, text, [])
     outcomes = {name: result.outcome for name, result in run.tests.items()}

@@ -20,6 +20,12 @@ FIRST_DESCRIPTOR = 200
 MAX_DETAIL = 1500
 # A network namespace does not confine the sockets of a virtual machine, or a change of the host's name.
 UNCONFINED = ("VSOCK", "sethostname")
+# The manual lists these as missing. Only some kernels have them, so their tests would tie the verdict to the host.
+UNSUPPORTED = ("UDPLITE",)
+
+
+def is_left_out(name: str) -> bool:
+    return any(part in name for part in UNCONFINED + UNSUPPORTED)
 
 
 def is_disabled(test: unittest.TestCase) -> bool:
@@ -70,7 +76,7 @@ def flatten(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
     for test in suite:
         if isinstance(test, unittest.TestSuite):
             yield from flatten(test)
-        elif not any(name in test.id() for name in UNCONFINED):
+        elif not is_left_out(test.id()):
             yield test
 
 
