@@ -9,6 +9,7 @@ mod support;
 
 mod barrier;
 mod clients;
+mod clocks;
 mod commit;
 mod entry_points;
 mod locks;

@@ -73,6 +73,54 @@ fn loom_link_flags_agree_with_the_links() {
     );
 }
 
+/// The times come from the real clock, so only their presence is compared.
+#[test]
+fn loom_link_times_begin_and_end_with_their_links() {
+    linearizable!(
+        "link times",
+        {
+            let (links, _) = links();
+            links.connected(PEER, 20, Status::default());
+            links.set_unresponsive(&[PEER].into());
+            links
+        },
+        |links, _| [
+            links.since_first_link().is_some(),
+            links.unresponsive_for(PEER).is_some(),
+            links.unresponsive_for(NEW_MEMBER).is_some(),
+            links.set_unresponsive(&[PEER, NEW_MEMBER].into()),
+            links.set_unresponsive(&[NEW_MEMBER].into()),
+            links.connected(PEER, 20, Status::default()),
+            links.connected(NEW_MEMBER, 20, Status::default()),
+            links.disconnected(PEER),
+        ]
+    );
+}
+
+/// Readiness excuses a peer that has been unresponsive for long. The time of an earlier link must not count toward that.
+#[test]
+fn loom_link_that_comes_up_again_inherits_no_unresponsive_time() {
+    explore("link times, a reconnect", || {
+        let (links, _) = links();
+        assert_eq!(links.since_first_link(), None);
+        links.connected(PEER, 20, Status::default());
+
+        let links = std::rc::Rc::new(links);
+        let shared = links.clone();
+        let health_check = loom::thread::spawn(move || shared.set_unresponsive(&[PEER].into()));
+        links.disconnected(PEER);
+        assert_eq!(links.unresponsive_for(PEER), None, "the peer has no link");
+        let reconnected_at = Instant::now();
+        links.connected(PEER, 20, Status::default());
+        health_check.join().unwrap();
+
+        let times = [links.since_first_link(), links.unresponsive_for(PEER)];
+        let link_age = reconnected_at.elapsed();
+        assert!(times[0].is_some());
+        assert!(times.iter().flatten().all(|time| *time <= link_age), "{times:?}, {link_age:?}");
+    });
+}
+
 #[test]
 fn loom_links_admit_one_instance_and_save_it_before_use() {
     linearizable!(

@@ -53,6 +53,8 @@ pub struct Setup {
     serves: bool,
     pub ring: Arc<Ring>,
     pub config: NodeConfig,
+    /// How far the wall clock of a node that starts is ahead, in microseconds.
+    pub wall_clock_error: u64,
 }
 
 impl Setup {
@@ -65,7 +67,7 @@ impl Setup {
             sync_every: Micros(0),
             ..NodeConfig::default()
         };
-        Self { serves: false, ring, config }
+        Self { serves: false, ring, config, wall_clock_error: 0 }
     }
 
     /// Gives the node sessions and peer queues.
@@ -87,7 +89,8 @@ impl Setup {
     }
 
     pub fn start(&self, id: NodeId, journal: Journal) -> Arc<TestNode> {
-        let ports = TestPorts::new(id, journal, self.serves.then(|| Delivery::new(id, 8)));
+        let mut ports = TestPorts::new(id, journal, self.serves.then(|| Delivery::new(id, 8)));
+        ports.wall_clock_error = self.wall_clock_error;
         let ring = self.ring.clone();
         let recovered = Recovered::default();
         Arc::new(TestNode(Node::start(id, &self.config, ring, recovered, ports)))

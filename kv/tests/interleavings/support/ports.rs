@@ -34,6 +34,8 @@ pub struct TestPorts {
     pub delivery: Option<Delivery>,
     /// The value of both clocks, in microseconds. Visible to loom, because a thread may read it before a pause.
     pub clock: AtomicU64,
+    /// How far the wall clock is ahead of that, in microseconds.
+    pub wall_clock_error: u64,
     /// Makes loom order the arming of a timer without a delay against the thread that fires it.
     timer_order: AtomicU64,
     log: Mutex<Log>,
@@ -43,7 +45,15 @@ impl TestPorts {
     pub fn new(id: NodeId, journal: Journal, delivery: Option<Delivery>) -> Self {
         let clock = AtomicU64::new(1);
         let timer_order = AtomicU64::new(0);
-        Self { id, journal, delivery, clock, timer_order, log: Mutex::default() }
+        Self {
+            id,
+            journal,
+            delivery,
+            clock,
+            wall_clock_error: 0,
+            timer_order,
+            log: Mutex::default(),
+        }
     }
 
     /// The caller must use none of loom's types meanwhile: loom must not switch threads under a lock that it cannot see.
@@ -76,7 +86,7 @@ impl Ports for TestPorts {
     type Lock<T> = kv::node::sync::locks::Mutex<T>;
 
     fn now(&self) -> Timestamp {
-        Timestamp::from_micros(self.clock.load(Acquire))
+        Timestamp::from_micros(self.clock.load(Acquire) + self.wall_clock_error)
     }
 
     fn uptime(&self) -> Micros {

@@ -237,13 +237,11 @@ impl Links {
     }
 
     /// Returns the time since a link last came up while no other was, or `None` if none has come up.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn since_first_link(&self) -> Option<Duration> {
         self.inner.lock().first_link_at.map(|at| at.elapsed())
     }
 
     /// Records the complete set of peers that are unresponsive now. Those without a link are ignored.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn set_unresponsive(&self, peers: &BTreeSet<NodeId>) {
         for (peer, link) in &mut self.inner.lock().connected {
             if peers.contains(peer) {
@@ -255,7 +253,6 @@ impl Links {
     }
 
     /// Returns for how long a peer has been unresponsive on its current link, or `None` if it is not.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn unresponsive_for(&self, peer: NodeId) -> Option<Duration> {
         Some(self.inner.lock().connected.get(&peer)?.unresponsive_since?.elapsed())
     }
@@ -314,7 +311,6 @@ impl Links {
     }
 
     /// Returns the last vitals of a peer, if the link to it is up and it reports them.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn vitals(&self, peer: NodeId) -> Option<Vitals> {
         self.inner.lock().connected.get(&peer)?.vitals
     }
