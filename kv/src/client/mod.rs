@@ -46,7 +46,8 @@
 //!
 //! let client = Client::connect(&[address], ClientConfig::default()).await?;
 //! client.put("planet", "Jupiter").await?;
-//! assert_eq!(client.get("planet").await?.as_deref(), Some(&b"Jupiter"[..]));
+//! assert_eq!(client.get("planet").await?, Some(b"Jupiter".to_vec()));
+//!
 //! client.put_with_ttl("comet", "Halley", Duration::from_secs(60)).await?;
 //! assert!(client.delete("planet").await?);
 //! assert_eq!(client.get("planet").await?, None);

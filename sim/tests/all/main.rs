@@ -11,6 +11,7 @@ mod journal_clusters;
 mod journal_faults;
 mod linearizable;
 mod properties;
+mod readme;
 mod regressions;
 mod scenario;
 #[cfg(madsim)]

@@ -79,7 +79,7 @@ fn source_paths_in_the_manual_exist() {
 fn readme_and_architecture_stay_within_their_size_limits() {
     let readme = read("README.md");
     let architecture = read("ARCHITECTURE.md");
-    assert!(readme.len() <= 6_000, "README.md has {} bytes", readme.len());
+    assert!(readme.len() <= 8_000, "README.md has {} bytes", readme.len());
     assert!(architecture.len() <= 10_000, "ARCHITECTURE.md has {} bytes", architecture.len());
 
     let first_screen = readme.lines().take(25).collect::<Vec<_>>().join("\n");
@@ -112,6 +112,21 @@ fn async_page_shows_the_tested_code() {
     let (_, rest) = page.split_once("```rust\n").unwrap();
     let (code, _) = rest.split_once("```").unwrap();
     assert!(read("sim/async-example/tests/services/tutorial.rs").contains(code));
+}
+
+#[test]
+fn readme_shows_the_tested_code() {
+    // A doc test of the client, and a test of the simulation.
+    let tested =
+        read("kv/src/client/mod.rs").replace("//! ", "") + &read("sim/tests/all/readme.rs");
+
+    let readme = read("README.md");
+    let blocks = Vec::from_iter(readme.split("```rust\n").skip(1));
+    assert_eq!(blocks.len(), 2);
+    for block in blocks {
+        let (code, _) = block.split_once("```").unwrap();
+        assert!(tested.contains(code), "no test runs this code:\n{code}");
+    }
 }
 
 #[test]
