@@ -520,7 +520,7 @@ const NOT_RUN: &[&str] = &[
     "cargo test --test cluster",
     "cargo verify --all --except quick --deny-skips",
     "cargo doc -p harness",
-    "cargo fuzz run --dev --sanitizer none ring -- -max_total_time=60",
+    "cargo fuzz run --dev --no-default-features --sanitizer none ring -- -max_total_time=60",
     "cargo loom client_memory",
     "cargo nextest run",
     "cargo sim bugs --quick",

@@ -16,6 +16,7 @@ pub const PAGES: [&str; 4] = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md",
 /// Code that reads or includes files outside its own target and its dependencies, each with those files.
 const READS: &[(&str, &[&str])] = &[
     ("fuzz/fuzz_targets/raft.rs", &["sim/harness/examples"]),
+    ("fuzz/fuzz_targets/ring.rs", &["tests/src/fuzz/ring.rs"]),
     ("kv/examples", &["tests/src/cargo.rs"]),
     ("sim/async-example/tests/services", &["sim/async-example/tests", "tests/frozen"]),
     ("sim/harness/examples/raft.rs", &["sim/harness/tests/raft_bugs/textbook"]),

@@ -45,11 +45,11 @@ use self::{
     override_usage = "cargo verify [--all | --long | --only <STEP> | --fuzz <TARGET>] [OPTIONS]"
 )]
 struct Cli {
-    /// Run what CI runs: also the lints, every test program, the entire mix, the small models, third-party servers and
-    /// tools, and the documented commands of the store.
+    /// Run what CI runs: also the lints, every test program, the entire mix, the small models, loom, a short run
+    /// of cargo-fuzz, third-party servers, test runners and tools, and the documented commands of the store.
     #[arg(long)]
     all: bool,
-    /// Run --all, and also the large searches, all of loom, planted bugs, benchmarks, client libraries, async services, the
+    /// Run --all, and also the large searches, planted bugs, benchmarks, client libraries, async services, the
     /// Debian package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from
     /// the git history and installs tools, all under target/.
     #[arg(long)]

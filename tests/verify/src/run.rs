@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    env,
     fs::{self, File},
     io::{self, Read as _, Seek as _},
     process::{Child, Stdio},
@@ -21,15 +22,20 @@ use crate::{
     skips,
     stamps::{self, Stamps},
     step::{Lane, Step, Tier},
-    workspace::{OVERRIDES, ROOT},
+    workspace::{OVERRIDES, ROOT, TOOLS},
 };
 
 /// The directory with the output of the latest failure of each step.
 const FAILURES: &str = "target/verify/failures";
 /// The niceness of the lanes that yield to the tests that have timeouts. The simulation yields to the others too: it can keep
 /// every core busy, so it should be the one that is left at the end.
-const BACKGROUND_LANES: [(Lane, i32); 4] =
-    [(Lane::SimulationLints, 15), (Lane::Loom, 15), (Lane::Async, 15), (Lane::Simulation, 17)];
+const BACKGROUND_LANES: [(Lane, i32); 5] = [
+    (Lane::SimulationLints, 15),
+    (Lane::Loom, 15),
+    (Lane::Fuzzer, 15),
+    (Lane::Async, 15),
+    (Lane::Simulation, 17),
+];
 
 /// The flags that apply to each step.
 #[derive(Clone, Copy)]
@@ -170,7 +176,7 @@ fn run_commands(step: &Step, options: Options) -> Outcome {
         outcome.skipped.extend(skips::in_output(&text).map(String::from));
         outcome.cpu += cpu;
 
-        if let Err(reason) = check(step, options, succeeded, &text) {
+        if let Err(reason) = check(step, args, options, succeeded, &text) {
             failures += &format!("{text}\n{reason}\n");
             outcome.failed.push(step.shell(args));
         }
@@ -187,11 +193,17 @@ fn run_commands(step: &Step, options: Options) -> Outcome {
 }
 
 /// Checks the result of one command.
-fn check(step: &Step, options: Options, succeeded: bool, output: &str) -> Result<(), String> {
+fn check(
+    step: &Step,
+    args: &str,
+    options: Options,
+    succeeded: bool,
+    output: &str,
+) -> Result<(), String> {
     if !succeeded {
         return Err("the command failed".into());
     }
-    if let Some(missing) = step.evidence.missing_from(output) {
+    if let Some(missing) = step.evidence.missing_from(args, output) {
         return Err(missing);
     }
     if options.deny_skips {
@@ -220,6 +232,12 @@ fn run_cargo(step: &Step, args: &str) -> io::Result<(bool, String, Duration)> {
     for name in OVERRIDES {
         command.env_remove(name);
     }
+    if step.lane == Lane::Fuzzer {
+        let path = env::var_os("PATH").unwrap_or_default();
+        let directories = env::split_paths(&path).chain([ROOT.join(TOOLS).join("bin")]);
+        command.env("PATH", env::join_paths(directories).map_err(io::Error::other)?);
+    }
+
     let mut child = command.envs(step.env).spawn()?;
     let cpu = cpu_at_exit(&child).unwrap_or_default();
     let succeeded = child.wait()?.success();

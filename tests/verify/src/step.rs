@@ -6,7 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
-use crate::inputs::Inputs;
+use crate::{inputs::Inputs, workspace::TOOLS};
 
 /// A set of steps. Each tier covers those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +38,8 @@ pub enum Lane {
     SimulationLints,
     /// loom, which has one thread.
     Loom,
+    /// cargo-fuzz, which the lane installs for itself and finds in [`TOOLS`].
+    Fuzzer,
     /// The workspace of the async examples.
     Async,
     /// Runs after all other lanes, because it needs their build directories, or would starve their tests.
@@ -72,15 +74,19 @@ pub enum Evidence {
     /// At least this many tests passed.
     PassedTests(usize),
     Interleavings,
+    /// libFuzzer ran to its end. A command that only installs it need not print this.
+    FuzzedInputs,
 }
 
 impl Evidence {
-    /// Describes what the output lacks, if anything.
-    pub fn missing_from(self, output: &str) -> Option<String> {
+    /// Describes what the output of a command lacks, if anything.
+    pub fn missing_from(self, command: &str, output: &str) -> Option<String> {
         let nothing = "the step did nothing: it ran no test";
         match self {
             Self::None => None,
             Self::Interleavings => (!output.contains(" interleavings in ")).then(|| nothing.into()),
+            Self::FuzzedInputs if command.starts_with("install ") => None,
+            Self::FuzzedInputs => (!output.contains(" runs in ")).then(|| nothing.into()),
             Self::PassedTests(expected) => match passed_tests(output) {
                 0 => Some(nothing.into()),
                 count if count < expected => {
@@ -173,7 +179,12 @@ impl Step {
 
     /// Formats one of the commands for a shell.
     pub fn shell(&self, command: &str) -> String {
-        let env = self.env.map(|(name, value)| format!("{name}='{value}' ")).unwrap_or_default();
+        let mut env =
+            self.env.map(|(name, value)| format!("{name}='{value}' ")).unwrap_or_default();
+        if self.lane == Lane::Fuzzer {
+            env += &format!("PATH=\"$PATH:$PWD/{TOOLS}/bin\" ");
+        }
+
         let quote = |arg: &str| {
             if arg.contains(['\'', '[', '*']) { format!("\"{arg}\"") } else { arg.to_string() }
         };

@@ -15,3 +15,6 @@ pub const MADSIM: &str = "target.'cfg(all())'.rustflags=['--cfg','madsim']";
 /// Variables that would override the flags of the steps.
 pub const OVERRIDES: [&str; 4] =
     ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "RUSTDOCFLAGS", "CARGO_ENCODED_RUSTDOCFLAGS"];
+
+/// The prefix under which steps and tests install cargo's subcommands.
+pub const TOOLS: &str = "target/tools";

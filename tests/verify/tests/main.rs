@@ -1,5 +1,6 @@
 //! `cargo verify` itself, with a stub for cargo.
 
+mod engines;
 mod stamps;
 mod tiers;
 
@@ -27,6 +28,7 @@ fn run_with_stub(
         .arg(&cargo)
         .arg(format!(
             "#!/bin/sh\n[ \"$1$EXPLORES\" = loom ] && echo 'x: 1 interleavings in 0 s'\n\
+             [ \"$1$EXPLORES\" = fuzz ] && echo 'Done 1 runs in 0 second(s)'\n\
              echo \"test result: ok. ${{TESTS:-10}} passed\"\n{script}\n"
         ))
         .status();

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink, path::Path};
 use crate::run_with_stub;
 
 /// Runs verify on links to this repository's files. Without its git directory and its stamps, nothing is cached.
-fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
+pub fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
     let root = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap() {
         let entry = entry.unwrap();
@@ -57,11 +57,13 @@ fn steps_run_without_overriding_variables_or_stdin() {
 /// User flags can override ours, so that no test is built and none can fail.
 #[test]
 fn step_that_runs_no_test_fails() {
-    let (code, ..) = verify("true", &["--only", "loom"], &[]);
-    assert_eq!(code, Some(0));
-    let (code, _, stderr) = verify("true", &["--only", "loom"], &[("EXPLORES", "nothing")]);
-    assert_eq!(code, Some(1));
-    assert!(stderr.contains("the step did nothing"), "{stderr}");
+    for step in ["loom", "libfuzzer"] {
+        let (code, ..) = verify("true", &["--only", step], &[]);
+        assert_eq!(code, Some(0));
+        let (code, _, stderr) = verify("true", &["--only", step], &[("EXPLORES", "nothing")]);
+        assert_eq!(code, Some(1));
+        assert!(stderr.contains("the step did nothing"), "{stderr}");
+    }
 }
 
 #[test]
@@ -110,7 +112,8 @@ fn released_step_names_still_select_steps() {
         clippy-core doc fuzz api commands sweep-tests clippy-sim doc-sim fuzz-sim patches clippy-loom format-async async \
         clippy-async sweep-levels model-large sweep hunt servers bugs loom-deep clients-rust campaigns benchmarks \
         bug-commands standalone package deb manifests upgrade third-party cpython semver async-libs tokio-newest async-flag \
-        real-nodes mix-sample model-sample loom-sample regressions engines test-programs test-harness unit-planted";
+        real-nodes mix-sample model-sample loom-sample regressions engines test-programs test-harness unit-planted \
+        runners";
     let (_, _, error) = verify("true", &["--only", "nothing"], &[]);
     let (_, choices) = error.trim().split_once("choose from ").unwrap();
     for name in released.split_whitespace() {

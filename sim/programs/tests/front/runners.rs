@@ -234,7 +234,7 @@ int main(int count, char **words) {
 }
 
 #[test]
-#[ignore = "compiles Go's library; run by `cargo verify --long`"]
+#[ignore = "compiles Go's library; run by `cargo verify --all`"]
 fn go_builds_once_and_its_race_repeats() {
     if !can_run(&["go"]) {
         return;
@@ -263,16 +263,18 @@ fn go_builds_once_and_its_race_repeats() {
 }
 
 #[test]
-#[ignore = "starts pytest five times; run by `cargo verify --long`"]
+#[ignore = "starts pytest five times; run by `cargo verify --all`"]
 fn pytest_passes_only_with_a_test() {
-    if !can_run(&["python3"]) {
+    const PYTHON: &str = "/usr/bin/python3";
+
+    if !can_run(&[PYTHON]) {
         return;
     }
-    if !Command::new("python3").args(["-c", "import pytest"]).output().unwrap().status.success() {
-        return skip("python3 lacks pytest");
+    if !Command::new(PYTHON).args(["-c", "import pytest"]).output().unwrap().status.success() {
+        return skip(&format!("{PYTHON} lacks pytest"));
     }
     let directory = fill(Directory::new(), &[("test_files.py", PYTHON_FILES), ("fixture", "old")]);
-    let run = || directory.run("exec --seeds 2 --jobs 1 -- python3 -m pytest");
+    let run = || directory.run(&format!("exec --seeds 2 --jobs 1 -- {PYTHON} -m pytest"));
 
     run().assert_passes_with("1 passed");
     assert_eq!(directory.read("fixture"), "old");
@@ -287,7 +289,7 @@ fn pytest_passes_only_with_a_test() {
 }
 
 #[test]
-#[ignore = "starts npm three times; run by `cargo verify --long`"]
+#[ignore = "starts npm three times; run by `cargo verify --all`"]
 fn npm_passes_only_with_a_test() {
     if !can_run(&["npm", "node"]) {
         return;

@@ -10,10 +10,12 @@ use crate::{
     inputs::{Graph, Inputs, PAGES},
     step::{
         Evidence,
-        Lane::{Async, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests, Tools},
+        Lane::{
+            Async, Fuzzer, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests, Tools,
+        },
         Step, Tier, clippy,
     },
-    workspace::MADSIM,
+    workspace::{MADSIM, TOOLS},
 };
 
 const SIMULATED: &str = "-p sim -p pipes -p model";
@@ -27,6 +29,13 @@ const ASYNC: &str = "--locked --manifest-path sim/async-example/Cargo.toml --tar
                      --config profile.dev.package.'*'.opt-level=0 \
                      --config profile.dev.package.harness.opt-level=1 \
                      --config profile.dev.package.tokio.opt-level=1";
+
+/// The README's fuzz command, for five seconds. New inputs go to the first corpus, so the stored one stays as it is.
+const FUZZ_RUN: &str = "fuzz run --dev --no-default-features --sanitizer none ring \
+                        target/fuzz/corpus/ring fuzz/corpus/ring \
+                        -- -max_total_time=5 -timeout=30 -create_missing_dirs=1";
+/// The release of cargo-fuzz that CI runs. With an exact version, cargo needs no registry to see that it is installed.
+const CARGO_FUZZ: &str = "cargo-fuzz@0.13.2";
 
 /// The tests of third-party clients.
 const CLIENT_TESTS: &str = "--include-ignored --skip scripts_pass_ --skip manual_";
@@ -43,8 +52,8 @@ const SWEEP_TESTS: [&str; 3] = [
 ];
 
 /// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
-const DEFERRED_TO_LONG: [&str; 8] =
-    ["api", "async", "clients", "commands", "doc", "engines", "loom", "patches"];
+const DEFERRED_TO_LONG: [&str; 7] =
+    ["api", "async", "clients", "commands", "doc", "engines", "patches"];
 
 /// Returns the steps of all tiers.
 pub fn all(graph: &Graph) -> Vec<Step> {
@@ -80,6 +89,13 @@ fn model_tests(graph: &Graph, name: &str, filter: &str) -> Step {
 fn loom(graph: &Graph, name: &str, command: &str) -> Step {
     Step::new(name, Loom, command, graph.test_program("interleavings"))
         .evidence(Evidence::Interleavings)
+}
+
+fn libfuzzer(graph: &Graph) -> Step {
+    // cargo-fuzz only starts other programs, so it needs no optimization.
+    let install = format!("install --quiet --locked --debug --root {TOOLS} {CARGO_FUZZ}");
+    let inputs = graph.library("kv").with(["fuzz/fuzz_targets/ring.rs", "fuzz/corpus/ring"]);
+    Step::new("libfuzzer", Fuzzer, &install, inputs).then(FUZZ_RUN).evidence(Evidence::FuzzedInputs)
 }
 
 fn paths<const N: usize>(paths: [&str; N]) -> Inputs {
@@ -182,6 +198,8 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .reading(graph.all_targets("programs"))
             .evidence(Evidence::PassedTests(4))
             .part_of(&["unmodified"]),
+        step("runners", &["programs"], "--ignored runners:: java_race_")
+            .evidence(Evidence::PassedTests(4)),
         step("api", &["compatibility"], "--ignored --nocapture api::")
             .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
             .part_of(&["semver"]),
@@ -210,7 +228,10 @@ fn engines(graph: &Graph) -> Vec<Step> {
             "manual",
         ]),
         model_tests(graph, "model", "--skip large_models"),
+        Step::new("model-command", Simulation, "model put-get session", graph.library("model"))
+            .part_of(&["model"]),
         loom(graph, "loom", "loom"),
+        libfuzzer(graph),
         Step::tests("async", Async, &async_tests, graph.all_targets("async-example")),
     ]
 }
@@ -275,7 +296,6 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("stacks", "servers", "stacks::").reading(paths(PAGES)),
         ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
         ignored("cpython", "programs", "cpython::"),
-        ignored("runners", "programs", "runners::"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),

@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use super::command::{Directory, Output, can_run};
+use super::command::{Directory, Output, can_run, find};
 use crate::skip;
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benchmark/races/programs");
@@ -239,6 +239,26 @@ fn interpreter_hands_its_lock_over_while_a_thread_computes() {
     directory.write("race.py", benchmark_source("gil_session.py"));
     let output = directory.run("exec --seeds 400 --shrink-time 0 -- /usr/bin/python3 -S race.py");
     assert!(output.exits_with(1).stderr.contains("RACE"));
+}
+
+#[test]
+#[ignore = "starts a JVM for each seed; run by `cargo verify --all`"]
+fn java_race_is_found_and_its_seed_repeats() {
+    if !can_run(&["javac", "java"]) {
+        return;
+    }
+    let directory = with_linked_cache();
+    directory.write("channel_shutdown.java", benchmark_source("channel_shutdown.java"));
+    run_tool(&directory, "javac channel_shutdown.java");
+    let java = format!("{} -XX:-UsePerfData channel_shutdown", find("java").unwrap().display());
+
+    let report =
+        directory.run(&format!("exec --seeds 200 --shrink-time 0 -- {java}")).exits_with(1);
+    assert!(report.stderr.contains("RACE: an accepted job never ran"), "{}", report.stderr);
+
+    let repeat = offered(&report, "repeat it with");
+    assert!(directory.run(repeat).exits_with(1).stderr.contains("RACE"));
+    directory.run(&repeat.replacen("exec ", "exec --env FIXED=1 ", 1)).exits_with(0);
 }
 
 #[test]
