@@ -8,6 +8,8 @@
 
 #[path = "4475b2b/program.rs"]
 mod program_4475b2b;
+#[path = "56c93570/program.rs"]
+mod program_56c93570;
 #[path = "7922b694/program.rs"]
 mod program_7922b694;
 #[path = "97f7b88/program.rs"]

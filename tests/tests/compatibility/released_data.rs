@@ -27,7 +27,7 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2},
     upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
 };
 
@@ -53,10 +53,11 @@ const CONDITIONAL: Sample = Sample {
     max_value: "1048576",
     clock_ms: Some(1_798_405_200_000),
 };
-const ZONED: [Sample; 3] = [
+const ZONED: [Sample; 4] = [
     Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL },
     Sample { release: V0_2_0, clock_ms: Some(1_798_743_600_000), ..CONDITIONAL },
     Sample { release: V0_2_1, clock_ms: Some(1_798_895_400_000), ..CONDITIONAL },
+    Sample { release: V0_2_2, clock_ms: Some(1_799_078_400_000), ..CONDITIONAL },
 ];
 
 /// The value and the PEXPIRETIME of each key.

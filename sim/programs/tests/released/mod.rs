@@ -5,6 +5,8 @@
 mod applications;
 mod client;
 mod commands;
+mod containers;
+mod machines;
 
 use std::{fs, path::Path};
 

@@ -19,7 +19,7 @@ use tests::{
 
 use self::counters::Counters;
 use crate::{
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2},
     released_data::backup_lines,
 };
 
@@ -328,4 +328,10 @@ fn rolling_upgrade_from_7922b694_and_rollback_keep_writes_zones_weights_and_limi
 #[ignore = "builds a release; run by `cargo verify --long`"]
 fn rolling_upgrade_from_e91573da_and_rollback_keep_writes_zones_weights_and_limits() {
     roll_with_zones(V0_2_1);
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_56c93570_and_rollback_keep_writes_zones_weights_and_limits() {
+    roll_with_zones(V0_2_2);
 }
