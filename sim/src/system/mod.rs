@@ -4,6 +4,7 @@
 //! A step is a node's handling of one input. A ticket is the id of a client's request. A story is the trace of a failed
 //! run.
 
+mod compaction;
 pub mod history;
 pub mod journal_view;
 pub(crate) mod message_filter;
@@ -192,7 +193,7 @@ impl System for Store {
     }
 
     fn append_again(running: &Running, entries: Vec<Entry>) {
-        running.node.rewrite_live(entries);
+        compaction::rewrite_live(&running.node, entries);
     }
 
     fn step(running: &mut Running, input: Input<Self>, io: &Io<Self>) {
