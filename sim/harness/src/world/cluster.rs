@@ -76,6 +76,8 @@ pub struct World<S: HasInvariants> {
     pub(crate) exited: Vec<(u32, CrashKind)>,
     /// The armed crash points, by fault index.
     pub(crate) crash_points: BTreeMap<usize, CrashPoint>,
+    /// The jumps of the wall clocks of nodes that have not joined yet, in microseconds. They join with them.
+    pub(super) early_jumps: BTreeMap<u32, i64>,
     /// Nodes that found their journals corrupt, with the salvaged entries.
     pub(crate) damaged: Vec<(u32, Vec<S::Entry>)>,
     /// The event log.
@@ -155,6 +157,7 @@ impl<S: HasInvariants> World<S> {
             disk_faults: setup.disks().map(|disks| DiskFaults::new(scenario.seed, disks)),
             exited: Vec::new(),
             crash_points: BTreeMap::new(),
+            early_jumps: BTreeMap::new(),
             damaged: Vec::new(),
             log,
             fault_log: None,
@@ -228,24 +231,6 @@ impl<S: HasInvariants> World<S> {
     /// Returns the number of messages, timers and other events that are pending.
     pub(crate) fn pending_events(&self) -> usize {
         self.queue.len() + self.stalled.len()
-    }
-
-    /// Ends all network and disk faults.
-    pub(crate) fn heal(&mut self) {
-        self.network.heal();
-        self.network.bounds_latency = self.setup.bounds_healed_latency();
-        self.stale = None;
-        self.heal_kernels();
-
-        for volume in self.hosts.nodes().filter_map(|node| self.volume(node)) {
-            volume.heal();
-        }
-        if let Some(faults) = &mut self.disk_faults {
-            faults.heal();
-        }
-        for storage in self.hosts.0.iter_mut().filter_map(|host| host.storage.as_mut()) {
-            storage.heal();
-        }
     }
 
     /// Schedules a wake-up of the run.

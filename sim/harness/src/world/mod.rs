@@ -17,6 +17,7 @@ mod cluster;
 mod connections;
 mod copies;
 mod files;
+mod healing;
 pub mod host;
 pub(crate) mod invariant;
 mod journals;

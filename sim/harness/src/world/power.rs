@@ -26,6 +26,11 @@ impl<S: HasInvariants> World<S> {
             let index = self.hosts.0.len() % clocks.len().max(1);
             let clock = clocks.get(index).copied().unwrap_or_default();
             self.hosts.0.push(Host::new(NodeClock::new(clock), self.setup.disks()));
+
+            let id = u32::try_from(self.hosts.0.len()).expect("node numbers fit in u32");
+            if let Some(by_us) = self.early_jumps.remove(&id).filter(|by_us| *by_us != 0) {
+                self.jump(id, by_us);
+            }
         }
 
         if let Some(host) = self.host(node) {
@@ -237,6 +242,8 @@ impl<S: HasInvariants> World<S> {
         if let Some(host) = self.host(id) {
             host.clock.jump(by_us);
             host.jumped = Some(at);
+        } else {
+            *self.early_jumps.entry(id).or_default() += by_us;
         }
     }
 }
