@@ -165,9 +165,15 @@ impl Rule {
 /// The event of a run in which a write settles one that has timed out, after the clocks were corrected.
 pub(crate) const SETTLED_WITH_LEAD_EVENT: &str = "clocks: a write settled a timeout";
 
-/// The coverage assertions for runs with corrected clocks.
-const CORRECTED_CLOCK_EVENTS: [&str; 3] =
-    ["clocks: a shard gained a lead", "clocks: early expiry was compared", SETTLED_WITH_LEAD_EVENT];
+/// The coverage assertions for runs with wrong and corrected clocks.
+const CLOCK_EVENTS: [&str; 6] = [
+    "clocks: a shard gained a lead",
+    "clocks: early expiry was compared",
+    "clocks: a restart kept the lead",
+    "clocks: a join waited for a correct clock",
+    "clocks: the median was no majority",
+    SETTLED_WITH_LEAD_EVENT,
+];
 
 /// Returns the event of a run in which a fault outlasts every timeout.
 pub(crate) fn longest_outage_event(world: World) -> &'static str {
@@ -209,7 +215,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
 
     events.push(HEALTHY_LATENCY_EVENT.into());
-    events.extend(CORRECTED_CLOCK_EVENTS.map(String::from));
+    events.extend(CLOCK_EVENTS.map(String::from));
 
     let counters = timeout_counters().map(|name| CoverageAssertion::new(Topic::Note, name));
     let events = events.into_iter().map(|name| CoverageAssertion::new(Topic::Event, name));

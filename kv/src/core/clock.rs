@@ -4,9 +4,11 @@
 //! timestamp, so incrementing it is plain addition.
 
 use crate::core::{
+    clock_votes::ClockVotes,
     elapsed::ElapsedClock,
     env::{Clock, Entry, Env},
     node_map::NodeMap,
+    ring::Ring,
     time::{ClockError, Micros, Timestamp},
     types::NodeId,
 };
@@ -106,6 +108,11 @@ impl HybridClock {
         Micros(self.start.micros().saturating_sub(env.now().micros()).min(remaining))
     }
 
+    /// Returns the high-water mark at which the clock started.
+    pub(crate) fn start(&self) -> Timestamp {
+        self.start
+    }
+
     /// Returns how far the latest timestamp is ahead of the wall clock time `now`.
     pub(crate) fn ahead_of(&self, now: Timestamp) -> Micros {
         Micros(self.last.micros().saturating_sub(now.micros()))
@@ -128,15 +135,16 @@ impl HybridClock {
 
 /// The skew guard. Compares the wall clock with the peers' clocks and with the monotonic clock.
 ///
-/// A node may coordinate writes while its offset from the median of the measured clocks is at most half of `max_drift`,
+/// A node may coordinate writes while its offset from a majority of the members' clocks is at most half of `max_drift`,
 /// its wall clock has not jumped against its monotonic clock since those measurements, and its hybrid clock did not
 /// start too far ahead. The other half of the bound covers four errors of an eighth each: the probe's round trip, an
 /// undetected jump, the peers' own error, and the lead after a restart. So no version is more than `max_drift` ahead of
-/// true time, provided that at most one of the measured clocks is off by more than an eighth of `max_drift`.
+/// true time, provided that most of the clocks are within an eighth of `max_drift` of it. Only the *established* members
+/// count: a joining node has no vote, not even on its own clock.
 ///
-/// If no majority of the measured clocks agrees, the journal breaks the tie. A clock that is behind a time that has
-/// provably passed has *regressed*, and is left out of the median. An agreeing majority overrules the journal: in that
-/// case the clocks were ahead earlier, and have been corrected.
+/// If no majority agrees, the journal breaks the tie. A clock that is behind a time that has provably passed has
+/// *regressed*, and is left out. An agreeing majority overrules the journal: in that case the clocks were ahead earlier,
+/// and have been corrected. A tie that the journal has broken allows writes, but is no evidence that a value has expired.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClockGuard {
     max_drift: Micros,
@@ -154,6 +162,10 @@ pub struct ClockGuard {
     regressed_by: Option<Micros>,
     /// The peers whose clocks have regressed.
     regressed_peers: NodeMap<()>,
+    /// The peers that are joining. Their clocks are measured for the operator, and have no vote.
+    joiners: NodeMap<()>,
+    /// Whether this node is an established member, so that its own clock has a vote.
+    is_established: bool,
 }
 
 impl ClockGuard {
@@ -168,7 +180,30 @@ impl ClockGuard {
             confirmed: None,
             regressed_by: None,
             regressed_peers: NodeMap::default(),
+            joiners: NodeMap::default(),
+            is_established: true,
         }
+    }
+
+    /// Takes the members that have a vote from a ring, and drops the measurements of nodes that it lacks.
+    pub(crate) fn adopt(&mut self, ring: &Ring, me: NodeId) {
+        self.retain(|node| ring.has(node));
+
+        let joiners = ring.states().iter().filter(|(_, state)| !state.is_old());
+        self.joiners = joiners.map(|(node, _)| (node, ())).collect();
+        self.is_established = ring.states().get(me).is_some_and(|state| state.is_old());
+    }
+
+    /// Iterates over the measured peers that have a vote, with their offsets.
+    fn voting_peers(&self) -> impl Iterator<Item = (NodeId, i64)> {
+        self.offsets.iter().filter(|(peer, _)| self.joiners.get(*peer).is_none())
+    }
+
+    /// Returns the votes, given the number of other established members.
+    fn votes(&self, peers: usize, has_own_vote: bool) -> ClockVotes {
+        let own = has_own_vote.then_some(0);
+        let offsets = self.voting_peers().map(|(_, offset)| offset).chain(own);
+        ClockVotes::new(offsets, majority(peers + usize::from(has_own_vote)))
     }
 
     /// Returns whether the guard is enabled.
@@ -223,7 +258,7 @@ impl ClockGuard {
             return;
         }
         let now = env.now();
-        if self.has_measured(peers) && self.has_majority_near(0) {
+        if self.has_majority(peers) {
             self.confirmed = Some((now, clock.ahead_of(now)));
             self.regressed_by = None;
         }
@@ -249,11 +284,9 @@ impl ClockGuard {
         regression_tolerance(self.max_drift)
     }
 
-    /// Returns whether a majority of the measured clocks, including this node's, is near the clock with this offset.
-    fn has_majority_near(&self, offset: i64) -> bool {
-        let clocks = self.offsets.values().chain([0]);
-        let near = clocks.filter(|other| other.abs_diff(offset) <= self.max_offset().0);
-        2 * near.count() > self.offsets.len() + 1
+    /// Returns whether a majority of the established members' clocks was near this node's when they were measured.
+    pub(crate) fn has_majority(&self, peers: usize) -> bool {
+        self.votes(peers, self.is_established).agree_with(0, self.max_offset().0)
     }
 
     /// Drops old measurements of peers that no longer respond, as long as enough others remain. Clocks drift apart, and
@@ -277,7 +310,7 @@ impl ClockGuard {
     /// The age at which a measurement is stale. In a large ring, each clock is probed every 17 seconds.
     const MAX_MEASUREMENT_AGE: Micros = Micros::from_millis(60_000);
 
-    /// Checks whether this node may coordinate writes, given the number of other members and its hybrid clock.
+    /// Checks whether this node may coordinate writes, given the number of other established members and its hybrid clock.
     pub fn check_write(
         &self,
         peers: usize,
@@ -305,15 +338,43 @@ impl ClockGuard {
             return Err(ClockError::NotCompared);
         }
         let max_offset = self.max_offset();
-        // If all clocks are near, so is their median, which then need not be computed for each write.
-        if self.offsets.values().all(|offset| offset.unsigned_abs() <= max_offset.0) {
+        if self.are_all_near() {
             return Ok(());
         }
-        let ahead_us = self.ahead_us();
+        let ahead_us = self.ahead_of_majority_us(peers, self.is_established);
         if ahead_us.unsigned_abs() <= max_offset.0 {
             Ok(())
         } else {
             Err(ClockError::Off { ahead_us, most: max_offset })
+        }
+    }
+
+    /// Returns whether every measured clock is near this node's. The votes then need not be counted for each write.
+    #[inline]
+    fn are_all_near(&self) -> bool {
+        let max_offset = self.max_offset();
+        self.offsets.values().all(|offset| offset.unsigned_abs() <= max_offset.0)
+    }
+
+    /// Checks whether this node may discard a value because its wall clock has passed the expiry time. Beyond what a
+    /// write needs, most of the established members' clocks must have reached that time too.
+    #[inline]
+    pub(crate) fn check_expiry(
+        &self,
+        peers: usize,
+        clock: &HybridClock,
+        env: &impl Clock,
+    ) -> Result<(), ClockError> {
+        self.check_write(peers, clock, env)?;
+        if !self.is_on() || peers == 0 || self.are_all_near() {
+            return Ok(());
+        }
+
+        let most = self.max_offset();
+        match self.votes(peers, self.is_established).reached() {
+            Some(reached) if reached >= -signed(most.0) => Ok(()),
+            Some(reached) => Err(ClockError::Off { ahead_us: -reached, most }),
+            None => Err(ClockError::NotCompared),
         }
     }
 
@@ -333,19 +394,36 @@ impl ClockGuard {
         Micros(4 * self.eighth().unsigned_abs())
     }
 
-    /// Returns how far this node's clock is ahead of the median of the measured clocks, including its own, in
-    /// microseconds. Unless a majority agrees, regressed clocks are left out; if all have regressed, the journal
-    /// replaces the median.
+    /// Returns how far this node's clock is ahead of the median of its own and the established members' measured
+    /// clocks, in microseconds. Unless most of them agree, regressed clocks are left out; if all have regressed, the
+    /// journal replaces the median.
     pub fn ahead_us(&self) -> i64 {
-        let median = lower_median(self.offsets.values().chain([0])).unwrap_or(0);
-        if self.has_majority_near(median) {
-            return -median;
+        let has_own_vote = true;
+        self.ahead_of_majority_us(self.voting_peers().count(), has_own_vote)
+    }
+
+    /// Like [`Self::ahead_us`], with this number of other established members. A clock that is not measured may be behind, so
+    /// it never supports this node's.
+    fn ahead_of_majority_us(&self, peers: usize, has_own_vote: bool) -> i64 {
+        let max_offset = self.max_offset().0;
+        let votes = self.votes(peers, has_own_vote);
+        let (Some(median), Some(reached)) = (votes.median(), votes.reached()) else { return 0 };
+        if votes.agree_with(median, max_offset) {
+            let is_behind = median > signed(max_offset);
+            return if is_behind { -median } else { -reached };
         }
+
+        if median.unsigned_abs() <= max_offset && reached < -signed(max_offset) {
+            probe!(crate::knobs::reach("clocks: the median was no majority"));
+        }
+
+        // No majority agrees. Of the clocks that have not regressed, the earlier ones are believed.
+        let own = (has_own_vote && self.regressed_by.is_none()).then_some(0);
         let peers =
-            self.offsets.iter().filter(|(peer, _)| self.regressed_peers.get(*peer).is_none());
-        let own = self.regressed_by.is_none().then_some(0);
-        let median = lower_median(peers.map(|(_, offset)| offset).chain(own));
-        -median.unwrap_or_else(|| signed(self.regressed_by.unwrap_or_default().0))
+            self.voting_peers().filter(|(peer, _)| self.regressed_peers.get(*peer).is_none());
+        let remaining = votes.among(peers.map(|(_, offset)| offset).chain(own));
+        let believed = remaining.median().min(remaining.reached());
+        -believed.unwrap_or_else(|| signed(self.regressed_by.unwrap_or_default().0))
     }
 
     /// Returns how far each measured clock is ahead of this node's, in microseconds.
@@ -353,16 +431,14 @@ impl ClockGuard {
         &self.offsets
     }
 
-    /// Returns whether enough clocks have been measured, given the number of other members. With more than half of a
-    /// small ring's clocks, including this node's, the median belongs to the correct majority.
+    /// Returns whether the clocks of a majority have been measured, given the number of other established members.
+    #[inline]
     pub fn has_measured(&self, peers: usize) -> bool {
-        let needed =
-            if peers == 0 { 1 } else { (peers.div_ceil(2) + 1).min(Self::MAX_CLOCKS_NEEDED) };
-        !self.is_on() || self.offsets.len() + 1 >= needed
+        let voting_peers =
+            if self.joiners.is_empty() { self.offsets.len() } else { self.voting_peers().count() };
+        let own = usize::from(self.is_established);
+        !self.is_on() || voting_peers + own >= majority(peers + own)
     }
-
-    /// The number of clocks that suffices in a large ring, including this node's.
-    const MAX_CLOCKS_NEEDED: usize = 7;
 
     /// Drops the measurements of nodes that are no longer members.
     pub fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
@@ -377,11 +453,8 @@ fn regression_tolerance(max_drift: Micros) -> Micros {
     Micros(max_drift.0 + max_drift.0 / 4 + HybridClock::FLOOR_STEP.0)
 }
 
-/// Returns the lower median, so that of two clocks the one that is ahead is distrusted.
-fn lower_median(offsets: impl Iterator<Item = i64>) -> Option<i64> {
-    let mut offsets: Vec<i64> = offsets.collect();
-    offsets.sort_unstable();
-    offsets.get(offsets.len().checked_sub(1)? / 2).copied()
+fn majority(voters: usize) -> usize {
+    voters / 2 + 1
 }
 
 fn signed(micros: u64) -> i64 {
@@ -588,6 +661,54 @@ mod tests {
         assert!(!allows(&[], 2), "nothing was measured");
         assert!(!allows(&[0], 4), "too few were measured");
         assert!(allows(&[], 0), "a single node has no peers to measure");
+    }
+
+    #[test]
+    fn minority_of_clocks_is_not_trusted_because_it_answers_first() {
+        let env = FakeEnv { wall: NOW, ..FakeEnv::default() };
+        let clock = HybridClock::recovered(Timestamp(0));
+        let allows =
+            |clocks: &[i64], peers| guard(&env, clocks).check_write(peers, &clock, &env).is_ok();
+
+        assert!(!allows(&[0, -HOUR], 4), "two of five are ahead");
+        assert!(!allows(&[0, 0, 0, 0, -HOUR, -HOUR], 14), "five of fifteen are ahead");
+        assert!(!allows(&[0; 49], 99), "half of a hundred are no majority");
+        assert!(allows(&[0; 50], 99));
+        assert!(allows(&[HOUR, HOUR], 4), "a correct clock sees two that are ahead");
+    }
+
+    #[test]
+    fn tie_that_the_journal_breaks_allows_writes_but_no_expiry() {
+        let mut node = Restarted::new(-60_000_000);
+        assert!(node.accepts(&[-HOUR]));
+        let error = ClockError::Off { ahead_us: HOUR, most: Micros(DRIFT.0 / 2) };
+        assert_eq!(node.guard.check_expiry(2, &node.clock, &node.env), Err(error));
+
+        assert!(node.accepts(&[-HOUR, 0]));
+        assert_eq!(node.guard.check_expiry(2, &node.clock, &node.env), Ok(()));
+    }
+
+    proptest! {
+        #![proptest_config(crate::core::tests::default_cases())]
+
+        /// This node's clock is ahead. Any others may be wrong in any way, and any may be measured.
+        #[test]
+        fn clock_that_is_ahead_is_never_trusted_while_most_are_correct(
+            members in 3..20_usize,
+            errors in prop::collection::vec(prop::sample::select(vec![HOUR, HOUR, 2 * HOUR, -HOUR]), 8),
+            is_measured in prop::collection::vec(any::<bool>(), 20),
+        ) {
+            let wrong_peers = errors.iter().copied().take((members - 1) / 2 - 1);
+            let peers = wrong_peers.chain(std::iter::repeat(0)).take(members - 1);
+            let measured = peers.zip(is_measured).filter(|(_, is_measured)| *is_measured);
+            let offsets = Vec::from_iter(measured.map(|(error, _)| error - HOUR));
+
+            let env = FakeEnv { wall: NOW, uptime: 2_000_000, ..FakeEnv::default() };
+            let clock = HybridClock::recovered(Timestamp::from_micros(NOW - HOUR.unsigned_abs()));
+            let mut guard = guard(&env, &offsets);
+            guard.find_regressions(members - 1, &clock, &env);
+            prop_assert!(guard.check_write(members - 1, &clock, &env).is_err());
+        }
     }
 
     const NOW: u64 = 100_000_000_000;

@@ -11,7 +11,7 @@ use crate::core::{
 };
 
 /// The clock loses one part in this many of the elapsed time. An error of one hour thus lasts for eight.
-const SLOWDOWN: u64 = 8;
+pub(super) const SLOWDOWN: u64 = 8;
 
 /// A lower bound on the time, which advances with the monotonic clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -3,10 +3,12 @@
 
 pub mod canonical;
 pub mod clock;
+mod clock_votes;
 pub mod compat;
 // Public for the models only. It is not part of the stable API.
 #[doc(hidden)]
 pub mod conditional;
+pub(crate) mod correction;
 pub mod detector;
 mod elapsed;
 pub mod env;

@@ -92,13 +92,21 @@ fn excess_corruption(scenario: &TunedScenario) -> Option<&'static str> {
 fn excess_clock_errors(scenario: &TunedScenario) -> Option<&'static str> {
     let TunedScenario { cluster, changes, faults, .. } = scenario;
 
-    // One initial member's clock may jump, provided that it has a peer to check it against.
-    // So may all of theirs together.
-    let wrong_clocks: BTreeSet<u32> = faults.iter().filter_map(clock_jump_node).collect();
-    let is_one_of_several = wrong_clocks.len() == 1
-        && wrong_clocks.iter().all(|node| *node <= cluster.nodes)
-        && min_survivors(cluster, changes) >= 2;
-    if !wrong_clocks.is_empty() && !is_one_of_several && common_clock_error(scenario).is_none() {
+    // A joiner whose clock is wrong from its start must not get a vote, so any number of those may be.
+    let first_change_ms = changes.iter().map(|change| change.at_ms).min().unwrap_or(0);
+    let has_vote = |fault: &&Fault| {
+        let is_of_joiner = clock_jump_node(fault).is_some_and(|node| node > cluster.nodes);
+        !is_of_joiner || fault.at_ms >= first_change_ms
+    };
+    let wrong_clocks: BTreeSet<u32> =
+        faults.iter().filter(has_vote).filter_map(clock_jump_node).collect();
+
+    // The clocks of a minority may jump, or that of one of two members. So may all of theirs together.
+    let survivors = min_survivors(cluster, changes);
+    let tolerated = if survivors == 2 { 1 } else { survivors.saturating_sub(1) / 2 };
+    let is_minority =
+        wrong_clocks.len() <= tolerated && wrong_clocks.iter().all(|node| *node <= cluster.nodes);
+    if !is_minority && common_clock_error(scenario).is_none() {
         return Some("too many clocks are wrong");
     }
 

@@ -142,7 +142,7 @@ pub(super) fn add_weights(scenario: TunedScenario) -> TunedScenario {
 }
 
 /// Draws sites in which the first nodes cover all zones, in any order.
-fn sites(nodes: u32, zones: u8, random: &mut Random) -> Sites {
+pub(super) fn sites(nodes: u32, zones: u8, random: &mut Random) -> Sites {
     let has_equal_weights = random.random_bool(0.5);
     let weights: &[u8] = if has_equal_weights { &[1] } else { &[1, 1, 2, 5] };
 

@@ -13,6 +13,7 @@ mod lead;
 mod monitors;
 pub mod ownership;
 mod pauses;
+mod purges;
 pub mod quorum_durability;
 pub mod ring_history;
 mod rounds;
@@ -46,6 +47,7 @@ use self::{
     exchanges::Exchanges,
     hints::Hints,
     lead::Lead,
+    purges::{PendingPurge, PendingPurges, is_purged},
     quorum_durability::QuorumDurability,
     ring_history::Rings,
     versions::{check_offset, check_purgeable, check_recovered_records, check_version},
@@ -65,28 +67,6 @@ use crate::{
 impl HasInvariants for Store {
     type Watch = StoreWatch;
     const DURABILITY: &str = "P10";
-}
-
-/// A purge that is not yet durable.
-struct PendingPurge {
-    /// The journal length that makes it durable.
-    durable_at: usize,
-    key: Key,
-    version: Version,
-}
-
-type PendingPurges = BTreeMap<NodeId, Vec<PendingPurge>>;
-
-/// Returns a predicate: whether a replica has purged, or is purging, a tombstone of a key at or above a version.
-fn is_purged(
-    collected: &Collected,
-    pending_purges: &PendingPurges,
-) -> impl Fn(&Key, Version) -> bool {
-    move |key, version| {
-        let mut pending = pending_purges.values().flatten();
-        collected.has(key, version)
-            || pending.any(|purge| purge.key == *key && purge.version >= version)
-    }
 }
 
 /// The checker of the step invariants.
@@ -295,6 +275,10 @@ impl StoreWatch {
         let mut purged_keys: Vec<&Key> = Vec::new();
         let mut changed_keys: Vec<&Key> = Vec::new();
         for entry in entries {
+            if let Entry::Record(key, record) = entry {
+                self.expiry_times.check_discard(context, id, key, record)?;
+            }
+
             match entry.item() {
                 JournalItem::Dropped(_, keys) => dropped_keys.extend(keys),
                 JournalItem::Purged(_, _, keys) => purged_keys.extend(keys),

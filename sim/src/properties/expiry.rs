@@ -3,7 +3,8 @@
 //! A read's coordinator uses its own clock, and each replica turns an expired value into a tombstone by its own. So a
 //! value must be readable while no clock has passed its expiry time, and must be gone once the coordinator's has.
 //!
-//! A value that a replica has expired stays expired, even if the clocks are then set back.
+//! A value that a replica has expired stays expired, even if the clocks are then set back. So no replica may expire it before
+//! most of the clocks agree.
 //!
 //! The other properties compare versions, so they treat an expired value as the value that was written.
 
@@ -67,6 +68,33 @@ impl Deadlines {
         let message = format!(
             "conflicting expiry: {} has two different expiry times",
             format_version(record.version)
+        );
+        Err(Violation::new(P17, message).about(key.as_str()))
+    }
+
+    /// Checks that a node replaces a value with its tombstone only after most members' clocks have passed the expiry time.
+    /// Within the fault budget, those clocks are either correct or all ahead together.
+    pub(crate) fn check_discard(
+        &self,
+        context: &StepContext<'_, Store>,
+        node: NodeId,
+        key: &Key,
+        record: &Record,
+    ) -> Result<(), Violation> {
+        let drift = context.setup.config.max_clock_drift;
+        if record.value.is_some() || drift.0 == 0 {
+            return Ok(());
+        }
+        let Some(&expiry) = self.expiry_of(key.as_str(), record.version) else { return Ok(()) };
+
+        Guarantee::Expiry.count_checks(1);
+        if expiry.has_passed(true_time(context.at_us).plus(drift).plus(self.peak_lead)) {
+            return Ok(());
+        }
+        let message = format!(
+            "early expiry: {node} discarded {}, although most clocks are before its expiry time, {} ms",
+            format_version(record.version),
+            format_expiry(expiry)
         );
         Err(Violation::new(P17, message).about(key.as_str()))
     }

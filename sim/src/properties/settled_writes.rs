@@ -1,8 +1,8 @@
 //! P16 no-delayed-writes, as clients see it: a write that is acknowledged some seconds after another has begun wins
 //! over it, even if that one has timed out and reaches the replicas much later.
 //!
-//! That holds after a correction of the clocks too, once the members have exchanged their hybrid times. A restart sets
-//! a member's hybrid time back by its downtime, so the later write must then wait that much longer.
+//! That holds after a correction of the clocks too, once the members have exchanged their hybrid times, and also if
+//! they are then down for some time.
 
 use std::collections::BTreeMap;
 
@@ -139,10 +139,8 @@ fn scope(plan: &Plan) -> Option<Scope> {
     for fault in later {
         match &fault.kind {
             _ if fault.at_ms < calm_until_ms => return None,
-            // The last high-water mark is up to one probe interval old, and a start adds a step to it.
-            FaultKind::Crash(_) => {
-                lag_us += fault.for_ms * 1_000 + config.probe_every.0 + HybridClock::FLOOR_STEP.0;
-            }
+            // The journaled lead is exact to within one step, and a start adds another to the high-water mark.
+            FaultKind::Crash(_) => lag_us += 2 * HybridClock::FLOOR_STEP.0,
             FaultKind::Partition(_) => {}
             _ => return None,
         }

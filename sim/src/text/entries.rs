@@ -36,6 +36,7 @@ pub fn entry(entry: &Entry) -> String {
         JournalItem::Register(_) if let Some((slot, _)) = Register::from_entry(entry) => {
             format!("register of slot {}", slot.0)
         }
+        JournalItem::Correction(_) => "correction of the clocks".into(),
         other => format!("{other:?}"),
     }
 }

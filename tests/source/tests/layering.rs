@@ -38,7 +38,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "kv/src",
         "core",
-        "canonical time < types < node_map record < ring < message quorum store < env < compat elapsed < clock detector session topology < shard < conditional",
+        "canonical time < types < node_map record < ring < message quorum store < env < clock_votes compat elapsed < clock correction detector session topology < shard < conditional",
     ),
     (
         "kv/src",

@@ -40,6 +40,9 @@ pub enum JournalItem<'a> {
     HintsDropped(NodeId, &'a [Key]),
     /// A slot, with its register or with none if that was dropped.
     Register(EncodedItem<'a>),
+    /// The last correction of the clocks, or none if its lead has ended. Releases before 0.3.0 read it as dropped hints of
+    /// an unknown node, which is harmless, so it needs no new format of the journal.
+    Correction(EncodedItem<'a>),
 }
 
 /// The node id under which each tagged item travels: zero, or one above every member id, counting down from `u32::MAX`.
@@ -47,6 +50,7 @@ pub enum JournalItem<'a> {
 #[repr(u32)]
 pub(crate) enum ItemTag {
     Register = 0,
+    Correction = u32::MAX,
 }
 
 /// The content of a tagged item, which is decoded on demand.
@@ -82,6 +86,7 @@ impl Entry {
             Self::HintsOver(node, keys) => match ItemTag::from_repr(node.0) {
                 None => JournalItem::HintsDropped(*node, keys),
                 Some(ItemTag::Register) => JournalItem::Register(EncodedItem(keys)),
+                Some(ItemTag::Correction) => JournalItem::Correction(EncodedItem(keys)),
             },
         }
     }

@@ -44,7 +44,7 @@ impl Registers {
         command: &Command,
         env: &mut impl Env,
     ) -> Option<Reply> {
-        if shard.epoch() != self.ring.epoch() || shard.check_clock(env).is_err() {
+        if shard.epoch() != self.ring.epoch() || shard.check_clock_for_expiry(env).is_err() {
             return None;
         }
 

@@ -5,6 +5,7 @@ use crate::core::{
     clock::ClockGuard,
     env::{Clock, Env},
     message::ShardBody,
+    ring::MemberState,
     time::{ClockError, Micros, Timestamp},
     types::NodeId,
 };
@@ -24,6 +25,30 @@ impl Shard {
     /// Checks that this node's clock is trusted for writes.
     pub(crate) fn check_clock(&self, env: &impl Clock) -> Result<(), ClockError> {
         self.guard.check_write(self.peer_count(), &self.clock, env)
+    }
+
+    /// Checks that this node's clock is trusted to decide that a value has expired, where that destroys the value.
+    #[inline]
+    pub(crate) fn check_clock_for_expiry(&self, env: &impl Clock) -> Result<(), ClockError> {
+        self.guard.check_expiry(self.peer_count(), &self.clock, env)
+    }
+
+    /// Returns false for a joining node whose clock the members do not confirm. It would get a vote, and enough such nodes
+    /// would outvote the cluster.
+    pub(super) fn may_become_established(&self, env: &impl Clock) -> bool {
+        if !self.is_joining() {
+            return true;
+        }
+
+        let checked = self.guard.check_offsets(self.peer_count(), env);
+        if matches!(checked, Err(ClockError::Off { .. })) {
+            probe!(crate::knobs::reach("clocks: a join waited for a correct clock"));
+        }
+        checked.is_ok()
+    }
+
+    fn is_joining(&self) -> bool {
+        self.ring.states().get(self.config.node) == Some(MemberState::Joining)
     }
 
     /// Returns whether enough peer clocks have been measured to check this node's clock.
@@ -63,12 +88,17 @@ impl Shard {
         self.config.shard == 0 || !self.has_measured_clocks()
     }
 
-    /// Probes the clocks of the next few peers.
+    /// Probes the clocks of the next few peers. While its own is in doubt, the first shard probes all of them: a majority of a
+    /// large ring would otherwise take many rounds.
     pub(super) fn probe(&mut self, env: &mut impl Env) {
         const PEERS_PER_PROBE: usize = 6;
         let me = self.config.node;
         let others: Vec<NodeId> = self.ring.states().keys().filter(|node| *node != me).collect();
-        for turn in 0..knob!(PEERS_PER_PROBE).min(others.len()) {
+
+        let is_in_doubt = self.guard.check_offsets(self.peer_count(), env).is_err();
+        let probes_all = is_in_doubt && self.config.shard == 0;
+        let count = if probes_all { others.len() } else { knob!(PEERS_PER_PROBE) };
+        for turn in 0..count.min(others.len()) {
             let peer = others[(self.probe_round + turn) % others.len()];
             self.send(peer, self.probe_at(env.uptime()), env);
         }
@@ -104,8 +134,11 @@ impl Shard {
         self.guard.measured(peer, sent, now, env);
         self.guard.drop_stale_measurements(self.peer_count(), env.uptime());
         self.guard.find_regressions(self.peer_count(), &self.clock, env);
-        self.send_hybrid_time(peer, env);
         self.check_lead(env);
+        self.send_hybrid_time(peer, env);
+        if self.is_joining() {
+            self.report_if_synced(env);
+        }
 
         let round_trip = round_trip.max(1);
         self.round_trips.retain(|peer| self.ring.has(peer) && !self.silent.contains(&peer));

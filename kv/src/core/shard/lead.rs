@@ -2,16 +2,23 @@
 //!
 //! Versions of different coordinators follow real time only if all have the same lead, and a shard that has missed the
 //! clock error has none. So a shard with a lead sends its hybrid time with each exchange of clock probes, and the
-//! receivers adopt it. It also journals its high-water mark at each probe, so that a restart loses only its downtime.
+//! receivers adopt it. It also journals its high-water mark at each probe, and the [`Correction`] from which a
+//! restart computes the rest.
 
 use super::state::Shard;
 use crate::core::{
+    clock::HybridClock,
     compat::MessageTag,
+    correction::Correction,
     env::{Clock, Env},
     message::Body,
     time::{Micros, Timestamp},
     types::NodeId,
 };
+
+/// The most that a restart adds to the hybrid time. If all clocks were wrongly behind, and are corrected while the nodes are
+/// down, that step looks like downtime, and may be years.
+const MAX_DOWNTIME: Micros = Micros::from_millis(24 * 3_600_000);
 
 impl Shard {
     /// Returns the lead of this shard's hybrid clock over the wall clock.
@@ -33,7 +40,7 @@ impl Shard {
     }
 
     /// Adopts a member's hybrid time, if that is the later one.
-    pub(super) fn on_hybrid_time(&mut self, peer: NodeId, time: Timestamp, env: &impl Clock) {
+    pub(super) fn on_hybrid_time(&mut self, peer: NodeId, time: Timestamp, env: &mut impl Env) {
         if self.ring.has(peer) {
             self.observe_time(time, env);
             self.check_lead(env);
@@ -50,17 +57,63 @@ impl Shard {
         }
     }
 
-    /// Restarts anti-entropy if the lead shows that the clocks have been set. Values may then have expired on some
-    /// replicas only.
-    pub(super) fn check_lead(&mut self, env: &impl Clock) {
-        let Some(lead) = self.confirmed_lead(env) else { return };
+    /// Restores the journal's last correction of the clocks, before the shard starts.
+    pub(crate) fn restore_correction(&mut self, correction: Option<Correction>) {
+        self.correction = correction;
+        self.lacks_downtime = correction.is_some();
+    }
 
-        let change = Micros(lead.0.abs_diff(self.anti_entropy.lead.0));
-        if lead > Micros(0) && change > self.guard.regression_tolerance() {
-            probe!(crate::knobs::reach("clocks: a shard gained a lead"));
-            self.anti_entropy.reset();
+    /// Returns the last correction of the clocks, while its lead lasts.
+    pub(crate) fn correction(&self) -> Option<Correction> {
+        self.correction
+    }
+
+    /// Keeps the last correction in step with the lead. A new one restarts anti-entropy, because values may have expired on
+    /// some replicas only.
+    pub(super) fn check_lead(&mut self, env: &mut impl Env) {
+        // A clock that is behind by itself has a lead too, and may even be trusted until it is outvoted. That is no correction.
+        let peers = self.peer_count();
+        if peers == 0 || self.confirmed_lead(env).is_none() || !self.guard.has_majority(peers) {
+            return;
         }
-        self.anti_entropy.lead = lead;
+        self.add_downtime(env);
+
+        let now = env.now();
+        let lead = self.lead(env);
+        let deviation = |known: Correction| Micros(known.lead_at(now).0.abs_diff(lead.0));
+        let correction = match self.correction {
+            _ if lead == Micros(0) => None,
+            Some(known) if deviation(known) <= HybridClock::FLOOR_STEP => Some(known),
+            Some(known) if deviation(known) <= self.guard.regression_tolerance() => {
+                Some(known.with_lead(now, lead))
+            }
+            Some(_) | None => {
+                probe!(crate::knobs::reach("clocks: a shard gained a lead"));
+                self.anti_entropy.reset();
+                Some(Correction::new(now, lead))
+            }
+        };
+
+        // All shards get the peers' hybrid times, so one of them can stand for the node.
+        if correction != self.correction && self.config.shard == 0 {
+            env.persist(Correction::to_entry(correction));
+        }
+        self.correction = correction;
+    }
+
+    /// Advances the hybrid time by the downtime before this start. Only the wall clock shows it, so the peers' clocks must
+    /// have confirmed that one.
+    fn add_downtime(&mut self, env: &impl Clock) {
+        if !std::mem::take(&mut self.lacks_downtime) {
+            return;
+        }
+
+        let lead = self.correction.map_or(Micros(0), |known| known.lead_at(env.now()));
+        if lead > self.lead(env) {
+            probe!(crate::knobs::reach("clocks: a restart kept the lead"));
+            let time = env.now().plus(lead).min(self.clock.start().plus(MAX_DOWNTIME));
+            self.observe_time(time, env);
+        }
     }
 
     /// Returns the lead, unless the peers' clocks do not confirm the wall clock from which it is measured.

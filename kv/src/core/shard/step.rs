@@ -349,6 +349,7 @@ impl Shard {
             && !self.has_reported_synced
             && self.pulls.is_empty()
             && has_handed_over
+            && self.may_become_established(env)
         {
             self.has_reported_synced = true;
             env.synced(self.ring.epoch());
@@ -368,7 +369,7 @@ impl Shard {
 
         // The results of anti-entropy and the confirmations of a GC round hold only for the previous replicas.
         let ring = &self.ring;
-        self.guard.retain(|node| ring.has(node));
+        self.guard.adopt(ring, self.config.node);
         self.anti_entropy.adopt(ring, self.config.node);
         self.gc.round = None;
 

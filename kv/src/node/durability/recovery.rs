@@ -10,6 +10,7 @@ use crate::{
     core::{
         compat::JournalItem,
         conditional::{Register, RegisterConfig, Registers},
+        correction::Correction,
         env::Entry,
         record::Hint,
         ring::{Acceptor, RING_SIZE, Ring},
@@ -32,6 +33,8 @@ pub struct Recovered {
     member: Option<NodeId>,
     /// The clock high-water mark, from which the shards' clocks restart.
     clock_floor: Timestamp,
+    /// The last correction of the clocks, unless its lead has ended.
+    correction: Option<Correction>,
     ring: Option<Arc<Ring>>,
     /// The epoch of a ring, and the Paxos acceptor state for deciding its successor.
     acceptor: (Epoch, Acceptor),
@@ -75,6 +78,7 @@ impl Recovered {
             JournalItem::Opened(incarnation) => self.incarnation = incarnation,
             JournalItem::Member(member) => self.member = Some(member),
             JournalItem::ClockFloor(mark) => self.clock_floor = self.clock_floor.max(mark),
+            JournalItem::Correction(_) => self.correction = Correction::from_entry(&entry),
             // After compaction, an older ring may follow a newer one.
             JournalItem::Ring(ring)
                 if self.ring.as_ref().is_some_and(|known| known.epoch() > ring.epoch()) => {}
@@ -194,6 +198,7 @@ impl Recovered {
         let shards = config.shards;
         let mut shard = Shard::new(config, ring.clone(), self.clock_floor, self.next_incarnation());
         shard.set_nonce(self.nonce);
+        shard.restore_correction(self.correction);
 
         // A slot belongs to the shard with the index `slot % shards`.
         for (slot, horizon) in &self.horizons {

@@ -9,11 +9,12 @@ use crate::{
     core::{
         compat::JournalItem,
         conditional::Register,
+        correction::Correction,
         env::Entry,
         record::{Hint, Version},
         ring::slot_of,
         shard::Shard,
-        types::Key,
+        types::{Key, Slot},
     },
     node::{
         io::ports::Ports,
@@ -69,6 +70,8 @@ impl<P: Ports> Node<P> {
                     }
                     slot
                 }
+                // The first shard journals it.
+                JournalItem::Correction(_) => Slot(0),
                 JournalItem::Register(_) => {
                     // Registers belong to the register machine, not to a shard.
                     bytes += self.rewrite_register(entry);
@@ -125,13 +128,13 @@ fn size(entry: &Entry) -> usize {
     match entry.item() {
         JournalItem::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
         JournalItem::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
-        JournalItem::Register(content) => content.bytes(),
+        JournalItem::Register(content) | JournalItem::Correction(content) => content.bytes(),
         // A hint without a record, or a GC horizon, which gets the same estimate.
         _ => HINT_OVERHEAD_BYTES,
     }
 }
 
-/// Returns the live part of an entry: a record or hint that the shard still holds, or the current GC horizon without
+/// Returns the live part of an entry: a record, hint or correction that the shard still holds, or the current GC horizon without
 /// the purged keys.
 fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
     if let Entry::Collected(slot, horizon, _) = entry {
@@ -149,6 +152,9 @@ fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
     let is_live = match entry.item() {
         JournalItem::Record(key, record) => shard.version(key.as_bytes()) == Some(record.version),
         JournalItem::Hint(owner, key, hint) => shard.hint_for(owner, key) == Some(hint),
+        JournalItem::Correction(_) => {
+            shard.correction().is_some_and(|last| Correction::from_entry(&entry) == Some(last))
+        }
         JournalItem::Purged(..)
         | JournalItem::Dropped(..)
         | JournalItem::HintsDropped(..)

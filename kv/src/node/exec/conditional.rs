@@ -327,7 +327,8 @@ impl<P: Ports> RegisterStep<'_, '_, P> {
     fn clock_state(&mut self) -> ClockState {
         *self.clock.get_or_insert_with(|| {
             self.node.inspect(0, |shard| ClockState {
-                check: shard.check_clock(self.held),
+                // A command replaces a value that has expired.
+                check: shard.check_clock_for_expiry(self.held),
                 lead: shard.lead(self.held),
             })
         })

@@ -33,6 +33,10 @@ const ERROR_DURATION_MS: u64 = 2_500;
 const GROUP_MS: u64 = 200;
 /// The duration of the partition in which writes time out. It leaves time for those that settle them.
 const PARTITION_MS: u64 = 9_000;
+/// The downtime of the other members in that partition. If their hybrid time lost it, the earlier writes would win.
+const DOWNTIME_MS: u64 = 12_000;
+/// The share of the episodes that have this downtime.
+const DOWNTIME_SHARE: f64 = 0.3;
 /// The time between two conditional commands, which exceeds the longest that a register may keep its replies.
 const QUIET_MS: u64 = 16_000;
 /// The shortest grace period of tombstones that allows conditional commands.
@@ -151,11 +155,21 @@ impl<'a> Episode<'a> {
         self.now_ms += GROUP_MS;
     }
 
-    /// Lets writes time out at a member that is cut off, and repeats them through another.
+    /// Lets writes time out at a member that is cut off, and repeats them through another. In some seeds all the others are
+    /// down first.
     fn settle_timeouts(&mut self) {
         let isolated = self.node();
         let other = isolated % self.scenario.cluster.nodes + 1;
-        self.fault(FaultKind::Partition(vec![isolated]), PARTITION_MS);
+        let has_downtime = other != isolated
+            && Random::new(self.scenario.seed, "downtime").random_bool(DOWNTIME_SHARE);
+        let downtime_ms = if has_downtime { DOWNTIME_MS } else { 0 };
+
+        self.fault(FaultKind::Partition(vec![isolated]), downtime_ms + PARTITION_MS);
+        if has_downtime {
+            let others = (1..=self.scenario.cluster.nodes).filter(|node| *node != isolated);
+            self.fault(FaultKind::Crash(others.collect()), downtime_ms);
+            self.now_ms += downtime_ms;
+        }
 
         // A client retries its write, which takes a logical counter further than one write on the other side does.
         for _ in 0..3 {

@@ -9,6 +9,7 @@ mod keys;
 mod lifecycle;
 mod long_outage;
 pub(crate) mod lost_messages;
+mod wrong_clocks;
 
 use harness::{Random, low_level::swarm::pick};
 
@@ -18,6 +19,8 @@ use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};
 
 /// The share of the seeds of bare nodes in which nothing goes wrong.
 const HEALTHY_SHARE: f64 = 0.04;
+/// The share of the others in which several clocks are wrong, and nothing else.
+const WRONG_CLOCKS_SHARE: f64 = 0.04;
 /// The share of the others whose members have weights but no zones.
 const WEIGHTS_SHARE: f64 = 0.06;
 /// The share of the seeds of bare nodes that end with a correction of all clocks, if their ring does not change.
@@ -36,6 +39,11 @@ pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
     }
     if world == World::Node && Random::new(scenario.seed, "is healthy").random_bool(HEALTHY_SHARE) {
         return healthy::scenario(scenario.seed);
+    }
+    if world == World::Node
+        && Random::new(scenario.seed, "has wrong clocks").random_bool(WRONG_CLOCKS_SHARE)
+    {
+        return wrong_clocks::scenario(scenario.seed);
     }
 
     // Make bare nodes offset their ids by a nonce at each start, as full servers always do.

@@ -11,8 +11,8 @@
 //! pass finds what is left.
 //!
 //! An expired value and its tombstone have the same version, so the digests do not show that a value has expired on one
-//! replica only. That lasts for long only after the clocks have been set back. So while the hybrid clock has a lead, a
-//! pass with a peer that is not known to agree also fetches the records of all values that may have expired early.
+//! replica only. That lasts for long only after the clocks have been set back. So while the hybrid clock has a lead, the
+//! passes with a peer, up to the first clean one, also fetch the records of the values that may have expired early.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +20,7 @@ use std::{
 };
 
 use crate::core::{
+    correction::Correction,
     env::{Counter, Env},
     message::{Range, RangeDiff, ShardBody, SlotsAnswer, SlotsRequest},
     record::{Record, Version},
@@ -128,21 +129,19 @@ impl Shard {
 
         self.anti_entropy.passes_started += 1;
         let number = self.round_id(self.anti_entropy.passes_started);
-        let pass = self.new_pass(peer, number, env);
+        let pass = self.new_pass(peer, number);
         self.anti_entropy.passes.insert(peer, pass);
         self.request_root_digest(peer, number, env);
     }
 
     /// Creates a pass. If values may have expired early at the peer, it visits their slots whatever the digests are.
-    fn new_pass(&self, peer: NodeId, number: u64, env: &impl Env) -> Pass {
+    fn new_pass(&self, peer: NodeId, number: u64) -> Pass {
         let mut pass = Pass::new(number);
-        let is_clean = self.anti_entropy.missing.get(&peer) == Some(&0);
-        if is_clean || self.anti_entropy.lead == Micros(0) {
+        if self.correction.is_none() || self.anti_entropy.expiry_compared.contains(&peer) {
             return pass;
         }
 
-        // No wall clock that expired a value has been ahead of the hybrid time.
-        pass.expired_before = self.clock.time(env);
+        pass.correction = self.correction;
         let has_ttls = |slot: &Slot| self.shares(*slot, peer) && self.store.expiring_in(*slot) > 0;
         let slots = self.store.slots_matching(has_ttls);
         pass.slots = slots.into_iter().map(|slot| (slot, Cursor::default())).collect();
@@ -159,6 +158,9 @@ impl Shard {
         if pass.has_all_diffs && pass.slots.is_empty() {
             if !pass.has_deferred {
                 self.anti_entropy.missing.insert(peer, pass.missing);
+                if pass.correction.is_some() && pass.missing == 0 {
+                    self.anti_entropy.expiry_compared.insert(peer);
+                }
             }
             // Move straight on to a peer that has no result yet, instead of waiting one tick for each.
             self.begin_pass(|missing| missing.is_none(), env);
@@ -189,9 +191,9 @@ impl Shard {
             let upto = versions.last().map(|(key, _)| key.clone()).filter(|_| !is_last);
 
             // The peer returns the record of each key that is left out, and a tombstone then replaces the value.
-            if pass.expired_before > Timestamp::default() {
+            if let Some(correction) = pass.correction {
                 probe!(crate::knobs::reach("clocks: early expiry was compared"));
-                versions.retain(|(key, _)| !self.expires_before(*slot, key, pass.expired_before));
+                versions.retain(|(key, _)| !self.may_have_expired(*slot, key, correction));
             }
 
             pass.requested.insert(*slot);
@@ -208,10 +210,13 @@ impl Shard {
         self.send_slots_request(peer, SlotsRequest::Versions { pass, ranges }, env);
     }
 
-    /// Returns whether a key has a value that has expired by `time`.
-    fn expires_before(&self, slot: Slot, key: &Key, time: Timestamp) -> bool {
-        let expiry = self.store.find(slot, key.as_bytes()).and_then(|record| record.deadline);
-        expiry.is_some_and(|expiry| expiry.has_passed(time))
+    /// Returns whether a key has a value that may have expired elsewhere before a correction of the clocks.
+    fn may_have_expired(&self, slot: Slot, key: &Key, correction: Correction) -> bool {
+        let Some(record) = self.store.find(slot, key.as_bytes()) else { return false };
+        let tolerance = self.guard.regression_tolerance();
+        record.deadline.is_some_and(|expiry| {
+            correction.may_have_expired(record.version.timestamp, expiry, tolerance)
+        })
     }
 
     /// Answers a peer's versions with the records that it lacks, and requests those that we lack.

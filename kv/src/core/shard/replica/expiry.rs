@@ -2,8 +2,8 @@
 //!
 //! A read treats an expired value as absent. In the background, each replica independently turns expired values into
 //! tombstones, in bounded steps, and those are purged like any other (`tombstone_gc.rs`). No messages are needed: the
-//! version does not change, so the digests stay equal even if one replica expires a value first. A replica that
-//! distrusts its clock waits.
+//! version does not change, so the digests stay equal even if one replica expires a value first. A replica waits
+//! until most of the established members' clocks agree with its own.
 //!
 //! A value that has expired stays expired, even if the clocks are then set back. So its tombstone is journaled, and wins
 //! over the value wherever the two meet: in a merge, in a read, and in anti-entropy.
@@ -60,6 +60,8 @@ impl Shard {
 
     /// Expires one version of a key ahead of the sweep, if it is due. A replica must do so before it confirms the
     /// tombstone. Otherwise a peer with a slower clock could purge that tombstone, and then read the value from here.
+    ///
+    /// The peer already has the tombstone, so this needs no further evidence.
     pub(super) fn expire_now(&mut self, key: &Key, version: Version, env: &mut impl Env) {
         let Some(record) = self.store.get(key) else { return };
         if record.version == version && record.has_expired(env.now()) {
@@ -103,6 +105,6 @@ impl Shard {
             env.note(Counter::ClockJumped);
             self.probe(env);
         }
-        !has_jumped && self.guard.check_write(self.peer_count(), &self.clock, env).is_ok()
+        !has_jumped && self.check_clock_for_expiry(env).is_ok()
     }
 }

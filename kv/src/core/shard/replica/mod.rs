@@ -71,11 +71,9 @@ impl Shard {
             // may be newer and purged, so report the horizon, above which the coordinator reissues.
             let horizon_version =
                 Version { timestamp: self.gc.horizon(slot), node: self.config.node };
-            return if record.is_gone(env.now()) {
-                Ok(Some(horizon_version))
-            } else {
-                Err(TooLate)
-            };
+            let is_gone = record.value.is_none()
+                || record.is_gone(env.now()) && self.check_clock_for_expiry(env).is_ok();
+            return if is_gone { Ok(Some(horizon_version)) } else { Err(TooLate) };
         }
 
         // A result that builds on the record does not count as newer, or the write would be reissued over it.

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::{
+    correction::Correction,
     ring::Ring,
-    time::{Micros, Timestamp},
+    time::Micros,
     types::{Key, NodeId, Slot},
 };
 
@@ -25,8 +26,9 @@ pub(crate) struct AntiEntropyState {
     pub(crate) missing: BTreeMap<NodeId, u64>,
     /// The monotonic clock at the last tick.
     pub(crate) last_tick: Micros,
-    /// The lead of the hybrid clock under which the results were found.
-    pub(crate) lead: Micros,
+    /// The peers with which early expiry has been compared. A broken link leaves that valid: no value expires early after
+    /// the correction of the clocks.
+    pub(crate) expiry_compared: BTreeSet<NodeId>,
 }
 
 /// An anti-entropy pass in progress with one peer.
@@ -50,8 +52,8 @@ pub(crate) struct Pass {
     pub(crate) missing: u64,
     /// Whether a slot was deferred to a later pass, in which case this pass cannot prove that nothing is missing.
     pub(crate) has_deferred: bool,
-    /// Values that expire before this time may have expired at the peer, so their records are fetched. Usually zero.
-    pub(crate) expired_before: Timestamp,
+    /// The correction of the clocks before which values may have expired early at the peer. Their records are fetched.
+    pub(crate) correction: Option<Correction>,
 }
 
 /// The progress of a pass within one slot.
@@ -85,6 +87,7 @@ impl AntiEntropyState {
     pub(crate) fn reset(&mut self) {
         self.passes.clear();
         self.missing.clear();
+        self.expiry_compared.clear();
     }
 
     /// Discards the pass with one peer, and its last result.
@@ -122,7 +125,7 @@ impl Pass {
             requested: BTreeSet::new(),
             missing: 0,
             has_deferred: false,
-            expired_before: Timestamp::default(),
+            correction: None,
         }
     }
 

@@ -33,6 +33,7 @@ use self::{
 use super::config::ShardConfig;
 use crate::core::{
     clock::{ClockGuard, HybridClock},
+    correction::Correction,
     env::{Counter, Env, Failure, Reply, ShardTimer},
     message::{Body, Message, ShardBody, SlotsRequest},
     quorum::Level,
@@ -122,6 +123,10 @@ pub struct Shard {
     pub(super) store: Store,
     pub(super) clock: HybridClock,
     pub(super) guard: ClockGuard,
+    /// The last correction of the clocks, while its lead lasts.
+    pub(super) correction: Option<Correction>,
+    /// Whether the hybrid time still lacks the downtime before this start.
+    pub(super) lacks_downtime: bool,
     /// Members that are currently unresponsive. They are queried only if the others are too few.
     pub(crate) silent: Arc<BTreeSet<NodeId>>,
     /// Members that seem slow. Reads avoid them while all others respond.
@@ -165,13 +170,17 @@ impl Shard {
         high_water_mark: Timestamp,
         incarnation: Incarnation,
     ) -> Self {
-        let guard = ClockGuard::new(config.max_clock_drift);
+        let mut guard = ClockGuard::new(config.max_clock_drift);
+        guard.adopt(&ring, config.node);
+
         Self {
             incarnation,
             nonce: 0,
             store: Store::new(config.seed, ring.size()),
             clock: HybridClock::with_tolerance(high_water_mark, guard.regression_tolerance()),
             guard,
+            correction: None,
+            lacks_downtime: false,
             silent: Arc::default(),
             slow: Arc::default(),
             round_trip: 0,

@@ -1,6 +1,10 @@
 //! Tests of clock probes and their schedule.
 
 use super::*;
+use crate::core::{
+    correction::Correction,
+    ring::{Change, Joiner},
+};
 
 /// Fires n1's probe timer `ticks` times without replies, and returns the delay after each.
 fn probe_delays(world: &mut World, ticks: usize) -> Vec<u64> {
@@ -122,4 +126,128 @@ fn probe_stops_drifting_clock_from_expiring_value_early() {
     world.get(2, Level::All);
     world.deliver_all();
     assert_eq!(value_of(&world.replies()[0]), Some("v"));
+}
+
+const HOUR_US: u64 = 3_600_000_000;
+
+/// Returns a guarded shard of one node of a ring.
+fn guarded_shard(node: u32, ring: &Arc<Ring>, high_water_mark: Timestamp) -> Shard {
+    let config = ShardConfig { max_clock_drift: Micros(80_000), ..shard_of(node, 1, ring).config };
+    Shard::new(config, ring.clone(), high_water_mark, Incarnation(1))
+}
+
+/// Delivers the probe replies of peers whose clocks read `now`.
+fn measure(shard: &mut Shard, peers: &[u32], now: Timestamp, effects: &mut Effects) {
+    for peer in peers {
+        let body = ShardBody::ProbeReply { shard: 0, sent: effects.uptime(), now };
+        let message = Message { epoch: shard.epoch(), body };
+        shard.handle(Input::Message(NodeId(*peer), message), effects);
+    }
+}
+
+#[test]
+fn joiners_neither_outvote_the_members_nor_finish_joining_with_a_wrong_clock() {
+    let join = |number| Change::Join(Joiner::new(format!("joiner{number}:1"), number));
+    let joint = Arc::new(ring(3, 3).after(&(1..=4).map(join).collect(), false).unwrap());
+    let correct = Effects::default().now();
+    let wrong = correct.plus(Micros(HOUR_US));
+
+    let mut member = guarded_shard(1, &joint, Timestamp(0));
+    let effects = &mut Effects::default();
+    measure(&mut member, &[4, 5, 6, 7], wrong, effects);
+    measure(&mut member, &[2], correct, effects);
+    assert_eq!(member.check_clock_for_expiry(effects), Ok(()));
+
+    // This joiner has not started, so it has nothing to pull, and only its clock can keep it from reporting.
+    let mut joiner = guarded_shard(4, &joint, Timestamp(0));
+    let effects = &mut Effects { jumped_by: HOUR_US, ..Effects::default() };
+    measure(&mut joiner, &[5, 6, 7], wrong, effects);
+    measure(&mut joiner, &[1, 2, 3], correct, effects);
+    assert!(matches!(joiner.check_clock(effects), Err(ClockError::Off { .. })));
+    assert_eq!(effects.synced, []);
+
+    effects.jumped_by = 0;
+    measure(&mut joiner, &[1, 2], correct, effects);
+    assert_eq!(effects.synced, [joint.epoch()]);
+}
+
+#[test]
+fn first_shard_probes_every_peer_while_its_clock_is_in_doubt() {
+    let mut shard = guarded_shard(1, &ring(20, 3), Timestamp(0));
+    let effects = &mut Effects::default();
+    shard.handle(Input::Timer(ShardTimer::Probe), effects);
+    assert_eq!(std::mem::take(&mut effects.sent).len(), 19);
+
+    measure(&mut shard, &Vec::from_iter(2..=11), effects.now(), effects);
+    shard.handle(Input::Timer(ShardTimer::Probe), effects);
+    assert_eq!(effects.sent.len(), 6);
+}
+
+#[test]
+fn restart_adds_its_downtime_to_the_hybrid_time_once_the_clock_is_confirmed() {
+    const DOWNTIME_US: u64 = 80_000_000;
+    let ring = ring(3, 3);
+    let effects = &mut Effects::default();
+    let mark = effects.now().plus(Micros(HOUR_US));
+    let mut shard = guarded_shard(1, &ring, mark);
+    shard.start(effects);
+    measure(&mut shard, &[2], effects.now(), effects);
+    let correction = effects.entries.iter().rev().find_map(Correction::from_entry);
+
+    // The node comes back with a clock that is further ahead than the downtime explains.
+    let mut restarted = guarded_shard(1, &ring, mark);
+    restarted.restore_correction(correction);
+    let correct = Effects { jumped_by: DOWNTIME_US, ..Effects::default() };
+    let effects = &mut Effects { jumped_by: 10 * DOWNTIME_US, ..Effects::default() };
+    restarted.start(effects);
+    measure(&mut restarted, &[2, 3], correct.now(), effects);
+    assert_eq!(restarted.clock.time(effects), mark);
+
+    effects.jumped_by = DOWNTIME_US;
+    measure(&mut restarted, &[2], correct.now(), effects);
+    assert_eq!(restarted.clock.time(effects), mark.plus(Micros(DOWNTIME_US / 8 * 7)));
+}
+
+#[test]
+fn early_expiry_is_compared_once_and_not_after_each_broken_link() {
+    let mut world = World::new(2, 2);
+    let mark = world.effects.now().plus(Micros(HOUR_US));
+    let version = Version { timestamp: world.effects.now(), node: NodeId(1) };
+    let value = Some(Value::trusted("v").until(Some(60_000.try_into().unwrap())));
+    for (node, peer) in [(1, 2), (2, 1)] {
+        let mut shard = guarded_shard(node, &ring(2, 2), mark);
+        shard.restore(&Key::trusted("k"), &Record { version, value: value.clone() });
+        let effects = &mut Effects::default();
+        shard.start(effects);
+        measure(&mut shard, &[peer], effects.now(), effects);
+        world.shards.insert(NodeId(node), shard);
+    }
+
+    // A pass lists the slots that it visits whatever the digests are.
+    let visited_slots = |world: &mut World| {
+        world.step(1, Input::Timer(ShardTimer::Sync));
+        let count = world.shards[&NodeId(1)].anti_entropy.passes[&NodeId(2)].slots.len();
+        world.deliver_all();
+        count
+    };
+    assert_eq!(visited_slots(&mut world), 1);
+
+    for silent in [BTreeSet::from([NodeId(2)]), BTreeSet::new()] {
+        world.shards.get_mut(&NodeId(1)).unwrap().set_silent(Arc::new(silent));
+    }
+    assert_eq!(visited_slots(&mut world), 0);
+}
+
+#[test]
+fn clocks_that_were_years_behind_leave_a_lead_of_at_most_a_day() {
+    const ERROR_US: u64 = 20_000 * HOUR_US;
+    let mark = Effects::default().now().plus(Micros(ERROR_US));
+    let correction = Correction::new(Effects::default().now(), Micros(ERROR_US));
+
+    let mut restarted = guarded_shard(1, &ring(3, 3), mark);
+    restarted.restore_correction(Some(correction));
+    let effects = &mut Effects { jumped_by: ERROR_US, ..Effects::default() };
+    restarted.start(effects);
+    measure(&mut restarted, &[2], effects.now(), effects);
+    assert_eq!(restarted.lead(effects), Micros(24 * HOUR_US));
 }
