@@ -163,7 +163,8 @@ impl fmt::Display for Refusal {
             Refusal::Cluster(ours) => write!(
                 f,
                 "the nodes belong to different clusters (the rejecting node's is {ours}); --initial-cluster, \
-                 --cluster-name, --replication, --max-key and --max-value must be the same on all initial members \
+                 --cluster-name, --replication, --max-key and --max-value must be the same on all initial members, \
+                 and so must the release if they are more than --replication plus one \
                  (a data directory keeps the values of its first start, so use an empty one to change them); to join \
                  a running cluster, use --join"
             ),

@@ -24,7 +24,7 @@ mod storage;
 #[cfg(madsim)]
 pub use self::platform::{
     Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, set_protocol_cap,
-    synced_files, written,
+    set_spreads_tokens, synced_files, written,
 };
 #[allow(unused_imports, reason = "only the command line uses it")]
 pub(crate) use self::{config::settings::STILL_DROPPING_SLOTS, lifecycle::serve::check_files};

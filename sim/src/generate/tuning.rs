@@ -34,7 +34,7 @@ pub(super) fn of_nodes(seed: u64) -> Tuning {
 /// Extends the tuning of a seed to full servers, which do their own scheduling.
 pub(crate) fn of_servers(seed: u64, tuning: Tuning) -> Tuning {
     let random = &mut Random::new(seed, "server tuning");
-    let Tuning { mut knobs, reconfigurations, capacity, .. } = tuning;
+    let Tuning { mut knobs, reconfigurations, capacity, spread_tokens, .. } = tuning;
     add_server_knobs(&mut knobs, random);
     let server = draw_server(random);
 
@@ -58,6 +58,8 @@ pub(crate) fn of_servers(seed: u64, tuning: Tuning) -> Tuning {
         stray_files: false,
         shared_slot: false,
         nonces: false,
+        // The memory limits of the drill are chosen for the shares that round-robin tokens lead to.
+        spread_tokens: spread_tokens && !has_drill,
     }
 }
 

@@ -20,7 +20,8 @@ use super::{
 /// The first peer protocol with which a new cluster has conditional writes on.
 const CONDITIONAL_WRITES_PROTOCOL: u16 = 19;
 
-/// Size limits, scheduling and server settings. The default is production's, with one input per step.
+/// Size limits, scheduling and server settings. The default is production's, with one input per step and
+/// round-robin tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -73,6 +74,10 @@ pub struct Tuning {
     /// Whether each start of a node offsets its ids by a nonce, as that of a full server always does.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) nonces: bool,
+    /// Whether the first ring has spread tokens, and not round-robin ones. It has no effect with `upgrade`, in which an
+    /// earlier release forms the ring.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) spread_tokens: bool,
 }
 
 /// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.

@@ -109,6 +109,8 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
     network.limit_writes(MAX_WRITES * u64::from(scale_of(scenario)));
     kv::knobs::set(scenario.cluster.tuning.knobs.clone());
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
+    let tuning = &scenario.cluster.tuning;
+    kv::server::set_spreads_tokens(tuning.spread_tokens && tuning.upgrade.is_none());
 
     let recorder = Arc::new(Recorder::new(keep_text));
     let _log_guard = keep_text.then(|| log_capture::capture_logs(&recorder, dir));

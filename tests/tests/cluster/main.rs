@@ -7,6 +7,7 @@ mod conditional;
 mod consistency_levels;
 mod deletes;
 mod expiry;
+mod founders;
 mod kill;
 mod membership;
 mod membership_changes;

@@ -155,7 +155,7 @@ fn measure(args: &PlanArgs) -> Result<Vec<Plan>> {
         .collect();
     let mut plans = Vec::new();
     for (index, replication) in replications.into_iter().enumerate() {
-        let steps = plan::grow(replication, from, to, RING_SIZE)?;
+        let steps = plan::grow_spread(replication, from, to, RING_SIZE)?;
         let rows = steps.into_iter().zip(&random).map(|(step, random)| {
             let random = std::array::from_fn(|tokens| random[tokens][index]);
             Row { step, random }

@@ -19,6 +19,7 @@ mod progress;
 mod ranges;
 pub(crate) mod replacement;
 mod slot;
+mod spread;
 mod succession;
 mod table;
 mod value;
@@ -143,7 +144,7 @@ impl TryFrom<RingValue> for Ring {
 
 impl Ring {
     /// Creates a cluster's initial ring. `addresses` become the members n1, n2, … in order, so the same list yields the
-    /// same ring on every node.
+    /// same ring on every node. The tokens are dealt round-robin; servers go on to [spread](Ring::with_spread_tokens) them.
     pub fn form(addresses: &[String], replication: usize, size: u16) -> Result<Self, RingError> {
         let count = addresses.len();
         let limit = MAX_MEMBERS.min(usize::from(size));

@@ -41,23 +41,41 @@ impl PlanStep {
 }
 
 /// Returns each ring from an initial one of `from` members to one of `to`, growing by single joins. While R exceeds the
-/// number of members, every member owns every slot.
+/// number of members, every member owns every slot. The initial ring has round-robin tokens, as from [`Ring::form`].
 pub fn grow(
     replication: usize,
     from: usize,
     to: usize,
     size: u16,
 ) -> Result<Vec<PlanStep>, RingError> {
-    let tokens = match from {
-        0 => return Err(RingError::NoMembers),
-        _ => allocate::initial(from, size),
-    };
-    let mut ring = {
-        let members = tokens.into_iter().zip(1..);
-        let members = members.map(|(tokens, id)| (NodeId(id), member(tokens)));
-        first(members.collect(), replication, size)?
-    };
+    grow_from(round_robin(from, replication, size)?, to)
+}
 
+/// Like [`grow`], from the ring that servers form: one with [spread tokens](Ring::with_spread_tokens).
+#[allow(dead_code, reason = "only the command line calls it")]
+pub(crate) fn grow_spread(
+    replication: usize,
+    from: usize,
+    to: usize,
+    size: u16,
+) -> Result<Vec<PlanStep>, RingError> {
+    grow_from(round_robin(from, replication, size)?.with_spread_tokens(), to)
+}
+
+/// Creates an initial ring of `count` members with round-robin tokens.
+fn round_robin(count: usize, replication: usize, size: u16) -> Result<Ring, RingError> {
+    if count == 0 {
+        return Err(RingError::NoMembers);
+    }
+
+    let members = allocate::initial(count, size).into_iter().zip(1..);
+    let members = members.map(|(tokens, id)| (NodeId(id), member(tokens)));
+    first(members.collect(), replication, size)
+}
+
+/// Returns each ring from an initial one to one of `to` members.
+fn grow_from(mut ring: Ring, to: usize) -> Result<Vec<PlanStep>, RingError> {
+    let from = ring.members().len();
     let mut steps = vec![PlanStep { nodes: from, shares: shares(&ring), moved: None }];
     for id in (1..).skip(from).take(to.saturating_sub(from)) {
         let joint = joined(&ring, NodeId(id))?;

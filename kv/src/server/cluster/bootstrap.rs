@@ -1,11 +1,15 @@
 //! Cluster bootstrap: builds the first ring, and checks that no initial member belongs to another cluster.
 //!
 //! A *probe* is a handshake that sends a cluster id to another node, which accepts it only if it has the same id.
+//!
+//! Earlier releases keep the *round-robin* tokens of [`Ring::form`], and this one spreads them, which changes the cluster
+//! id. A process that finds its cluster running with round-robin tokens takes those too.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Result, anyhow, bail};
 use tokio::time::timeout;
+use tracing::info;
 
 use super::{
     handshake::{self, WITH_CONDITIONAL_WRITES},
@@ -13,17 +17,17 @@ use super::{
 };
 use crate::{
     core::{
-        ring::{RING_SIZE, Ring},
+        ring::{ClusterId, RING_SIZE, Ring, RingError},
         types::NodeId,
     },
     node::durability::recovery::Recovered,
     server::{
         config::{
             identity::{self, Identity},
-            settings::Settings,
+            settings::{Settings, Start},
         },
         net::{dial, framing::is_tls_rejection},
-        platform::{JoinSet, TcpStream, Tls},
+        platform::{JoinSet, TcpStream, Tls, spreads_tokens},
     },
     wire::{Purpose, Refusal, Welcome},
 };
@@ -42,10 +46,9 @@ pub fn form(
     replication: usize,
     name: &str,
 ) -> Result<Identity> {
-    let ring = Ring::form(members, replication, RING_SIZE)?;
-    let mut ring = ring.with_limits(settings.node.limits)?.named(name)?;
-    if handshake::newest() >= WITH_CONDITIONAL_WRITES {
-        ring = ring.with_conditional_writes();
+    let mut ring = round_robin_ring(settings, members, replication, name)?;
+    if spreads_tokens() {
+        ring = ring.with_spread_tokens();
     }
 
     let peer = &settings.advertise_peer;
@@ -58,6 +61,21 @@ pub fn form(
         )
     })?;
     Ok(Identity { ring: Arc::new(ring), me, instance: identity::random() })
+}
+
+/// Builds the first ring with the tokens and the cluster id that earlier releases give it.
+fn round_robin_ring(
+    settings: &Settings,
+    members: &[String],
+    replication: usize,
+    name: &str,
+) -> Result<Ring, RingError> {
+    let ring = Ring::form(members, replication, RING_SIZE)?;
+    let mut ring = ring.with_limits(settings.node.limits)?.named(name)?;
+    if handshake::newest() >= WITH_CONDITIONAL_WRITES {
+        ring = ring.with_conditional_writes();
+    }
+    Ok(ring)
 }
 
 /// Checks that no process is listed twice among the initial members, which would give the ring a member that does not
@@ -110,13 +128,19 @@ fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
 }
 
 /// Checks that bootstrapping would not create a second cluster, beside that of an initial member or the one that this
-/// process was in before.
+/// process was in before. If an earlier release has formed the cluster of these settings, gives `identity` the first
+/// ring of that cluster.
 ///
 /// # Errors
 ///
 /// Such a cluster is running.
-pub async fn check(tls: &Arc<Tls>, identity: &Identity, before: &Recovered) -> Result<()> {
-    check_no_other_cluster(tls, identity).await?;
+pub async fn check(
+    tls: &Arc<Tls>,
+    settings: &Settings,
+    identity: &mut Identity,
+    before: &Recovered,
+) -> Result<()> {
+    identity.ring = agreed_ring(tls, settings, identity).await?;
     match before.ring() {
         Some(ring) => check_previous_cluster_gone(tls, ring, before.member()).await,
         None => Ok(()),
@@ -149,35 +173,64 @@ async fn probe_others(tls: &Arc<Tls>, ring: &Ring, me: Option<NodeId>) -> Result
     Ok(probes)
 }
 
-/// Checks that no initial member belongs to another cluster. The remaining members would bootstrap anyway, and clients
-/// would find two clusters.
+/// Returns the first ring of the initial members that are running: this process's own, or the round-robin one.
 ///
 /// # Errors
 ///
-/// One of them belongs to another cluster, or speaks no common protocol version.
-async fn check_no_other_cluster(
+/// One of them belongs to another cluster. The remaining members would bootstrap anyway, and clients would find two
+/// clusters. Or they have different rings, or one speaks no common protocol version.
+async fn agreed_ring(
     tls: &Arc<Tls>,
+    settings: &Settings,
     Identity { ring, me, .. }: &Identity,
-) -> Result<()> {
+) -> Result<Arc<Ring>> {
     let mut probes = probe_others(tls, ring, Some(*me)).await?;
+    let mut with_own_ring = None;
+    let mut with_round_robin = None;
 
     while let Some(found) = probes.join_next().await {
         let Probe { address, reply, .. } = found?;
-        // Only a refusal matters. A member that does not reply counts as absent.
-        let Some(Ok(Welcome::Refused(refusal))) = reply else { continue };
+        // A member that does not reply counts as absent.
+        let Some(Ok(reply)) = reply else { continue };
 
-        if let Refusal::Protocol(_) = refusal {
-            bail!("{address} is already running, but its cluster id cannot be checked: {refusal}");
-        }
-        if let Refusal::Cluster(_) = refusal {
-            bail!(
-                "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
-                 join that cluster, start this process with --join {address}. If all nodes were just started, give them \
-                 the same options, including --max-key and --max-value. To form a new cluster, first stop that process and empty its data directory"
-            );
+        match reply {
+            Welcome::Accepted(_) => with_own_ring = Some(address),
+            Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
+                bail!(
+                    "{address} is already running, but its cluster id cannot be checked: {refusal}"
+                );
+            }
+            Welcome::Refused(Refusal::Cluster(theirs)) => {
+                let Some(their_ring) = round_robin_ring_with_id(settings, theirs) else {
+                    bail!(
+                        "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
+                         join that cluster, start this process with --join {address}. If all nodes were just started, give them \
+                         the same options, including --max-key and --max-value. To form a new cluster, first stop that process and empty its data directory"
+                    );
+                };
+                with_round_robin = Some((address, their_ring));
+            }
+            Welcome::Refused(_) | Welcome::Member(_) | Welcome::Wait => {}
         }
     }
-    Ok(())
+
+    let Some((address, their_ring)) = with_round_robin else { return Ok(ring.clone()) };
+    if let Some(other) = with_own_ring {
+        bail!(
+            "{address} and {other} belong to different clusters, because an earlier release formed that of {address}, \
+             with other tokens; refusing to bootstrap. Stop the members of the cluster that you do not need, move their \
+             data directories away, and start them again with this release"
+        );
+    }
+    info!(cluster = %their_ring.cluster(), member = address, "an earlier release formed this cluster; using its tokens");
+    Ok(Arc::new(their_ring))
+}
+
+/// Returns the round-robin ring that the settings describe, if it has this cluster id.
+fn round_robin_ring_with_id(settings: &Settings, cluster: ClusterId) -> Option<Ring> {
+    let Start::Form { members, replication, name } = &settings.start else { return None };
+    let ring = round_robin_ring(settings, members, *replication, name).ok()?;
+    (ring.cluster() == cluster).then_some(ring)
 }
 
 /// Checks that no member of this process's previous cluster is running, before it bootstraps alone from that cluster's

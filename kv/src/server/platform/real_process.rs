@@ -42,6 +42,11 @@ pub fn reported_path(path: &Path) -> &Path {
     path
 }
 
+/// Returns true: a real process spreads the tokens of a cluster that it forms.
+pub fn spreads_tokens() -> bool {
+    true
+}
+
 /// Returns `None`: a real process speaks every version of the peer protocol.
 pub fn protocol_cap() -> Option<u16> {
     None

@@ -1,7 +1,7 @@
 //! Facts about a simulated process. None comes from the real host, so that a seed gives the same run in every process.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::BTreeMap,
     net::IpAddr,
     path::{Path, PathBuf},
@@ -44,6 +44,17 @@ pub fn reported_path(path: &Path) -> &Path {
 
 thread_local! {
     static PROTOCOL_CAPS: RefCell<BTreeMap<IpAddr, Option<u16>>> = const { RefCell::new(BTreeMap::new()) };
+    static SPREADS_TOKENS: Cell<bool> = const { Cell::new(true) };
+}
+
+/// Sets whether this thread's processes spread the tokens of a cluster that they form. Earlier releases do not.
+pub fn set_spreads_tokens(spreads: bool) {
+    SPREADS_TOKENS.set(spreads);
+}
+
+/// Returns whether the caller spreads the tokens of a cluster that it forms.
+pub fn spreads_tokens() -> bool {
+    SPREADS_TOKENS.get()
 }
 
 /// Makes the processes of a host speak no peer protocol above `cap`, as an earlier release does. None may be running.

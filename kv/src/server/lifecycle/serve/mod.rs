@@ -201,13 +201,13 @@ async fn run_memberships(
     let mut cluster = if plan.salvaged.count() > 0 { plan.salvaged.cluster } else { None };
 
     // A process with an identity but no journal is about to bootstrap a cluster.
-    if let Some(identity) = &plan.next_identity
+    if let Some(identity) = &mut plan.next_identity
         && plan.open_journal.is_none()
     {
         let tls = process.security.tls();
         tokio::select! {
             biased;
-            checked = bootstrap::check(&tls, identity, &plan.salvaged.records) => checked?,
+            checked = bootstrap::check(&tls, settings, identity, &plan.salvaged.records) => checked?,
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
