@@ -108,6 +108,7 @@ fn simpler_tunings(cluster: &TunedCluster) -> Vec<TunedCluster> {
     with(&|cluster| cluster.tuning.stray_files = false);
     with(&|cluster| cluster.tuning.shared_slot = false);
     with(&|cluster| cluster.tuning.nonces = false);
+    with(&|cluster| cluster.tuning.spread_tokens = false);
 
     for index in 0..cluster.tuning.graceful_stops.len() {
         with(&|cluster| _ = cluster.tuning.graceful_stops.remove(index));

@@ -7,6 +7,7 @@
 
 mod convergence;
 mod evictions;
+pub(crate) mod first_ring;
 mod permanent_failures;
 mod reconfiguration;
 mod requests;
@@ -46,7 +47,7 @@ use crate::{
     coverage::Sometimes,
     generate,
     properties::evidence,
-    scenario::{Action, Cluster, Scenario, tuned},
+    scenario::{Action, Scenario, tuned},
     system::{Done, Store, inspect, journal_view::OnDisk},
 };
 
@@ -117,12 +118,7 @@ pub struct StoreOperator {
 
 impl StoreOperator {
     fn of(scenario: &Scenario) -> Self {
-        let Cluster { nodes, replication, slots, .. } = scenario.cluster;
-        let addresses: Vec<String> = (1..=nodes).map(|n| format!("node{n}:1")).collect();
-        let first = Ring::form(&addresses, replication, slots)
-            .and_then(|ring| ring.with_limits(scenario.cluster.config.limits))
-            .expect("the cluster was validated when the scenario was parsed");
-        let first = Arc::new(first);
+        let first = Arc::new(first_ring::of(&scenario.cluster));
         let Schedule { mut pending, deaths, doomed } = Schedule::of(scenario);
 
         // If members evict dead peers automatically, give them time to do so first.

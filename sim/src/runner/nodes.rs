@@ -15,6 +15,7 @@ use kv::core::message::Message;
 use super::guard::guarded;
 use crate::{
     checklist::{HEALTHY_LATENCY_EVENT, SETTLED_WITH_LEAD_EVENT},
+    operator::first_ring,
     properties::{catalog::counted, healthy_latency, settled_writes, slow_minority, zone_survival},
     scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
     system::{
@@ -96,8 +97,8 @@ fn run_filtered(
     // The harness takes a scenario without tuning, so the tuning is applied to the run afterwards.
     let base = &plan.with_scenario(untuned(plan));
     let simulate = || {
-        let mut run = Run::<Store>::of_plan(base, keep_text);
         let tuning = &plan.cluster.tuning;
+        let mut run = first_ring::with_tuning(tuning, || Run::<Store>::of_plan(base, keep_text));
         run.tune(NodeTuning {
             scheduling: tuning.scheduling,
             nonces: tuning.nonces,

@@ -22,8 +22,9 @@ pub(crate) fn is_healthy(scenario: &TunedScenario) -> bool {
         || !scenario.script.is_empty()
         || !scenario.cut_off.is_empty()
         || scenario.stale.is_some();
+    let Tuning { nonces, spread_tokens, .. } = cluster.tuning;
     let is_tuned =
-        cluster.tuning != Tuning { scheduling, nonces: cluster.tuning.nonces, ..Tuning::default() };
+        cluster.tuning != Tuning { scheduling, nonces, spread_tokens, ..Tuning::default() };
 
     is_quiet(scenario)
         && !has_faults

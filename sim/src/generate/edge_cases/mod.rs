@@ -25,6 +25,8 @@ const WRONG_CLOCKS_SHARE: f64 = 0.04;
 const WEIGHTS_SHARE: f64 = 0.06;
 /// The share of the seeds of bare nodes that end with a correction of all clocks, if their ring does not change.
 const CORRECTED_CLOCKS_SHARE: f64 = 0.15;
+/// The share of the seeds whose first ring has spread tokens. The others stand for clusters of earlier releases.
+const SPREAD_TOKENS_SHARE: f64 = 0.5;
 /// The share of the graceful stops that stop all nodes at once, and not just one.
 const STOP_ALL_SHARE: f64 = 0.3;
 
@@ -48,6 +50,8 @@ pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
 
     // Make bare nodes offset their ids by a nonce at each start, as full servers always do.
     scenario.cluster.tuning.nonces = world == World::Node;
+    scenario.cluster.tuning.spread_tokens =
+        Random::new(scenario.seed, "spread tokens").random_bool(SPREAD_TOKENS_SHARE);
     if world == World::Node && Random::new(scenario.seed, "has weights").random_bool(WEIGHTS_SHARE)
     {
         scenario = zones::add_weights(scenario);
