@@ -5,7 +5,7 @@ use redis::Commands as _;
 use serde_json::Value;
 use tests::{
     cluster::Cluster,
-    process::{Process, eventually},
+    process::{Process, eventually, orrery},
     rings::{ring, wait_until_ready},
 };
 
@@ -54,6 +54,11 @@ fn clock_skew_is_reported_in_errors_logs_ring_and_info() {
     let offset = peer.split(',').find_map(|field| field.strip_prefix("clock_offset_us="));
     let offset = offset.expect("an offset").parse().ok();
     assert_eq!(is_about(offset, HOUR_US), Some(()), "{peer}");
+    // A rolling restart stops at this node.
+    let address = cluster.address(3).to_string();
+    let (code, _, message) = orrery(&["ring", "--wait", "--timeout", "1ms", "--connect", &address]);
+    assert_eq!(code, Some(1), "{message}");
+    assert!(message.contains("not ready (not serving: clock_skew)"), "{message}");
     // The other nodes are unaffected.
     let () = cluster.connect(1).set("key", "value").unwrap();
     assert_eq!(cluster.connect(3).get::<_, String>("key").unwrap(), "value");

@@ -5,6 +5,7 @@ mod client_memory;
 mod command_line;
 mod connection_limits;
 mod log;
+mod mock_node;
 mod protocol;
 mod serve;
 mod sizes;

@@ -59,20 +59,21 @@ impl<'a> AdminClient<'a> {
         }
     }
 
-    /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
-    fn poll(&mut self, until: Instant) -> Result<PollResult> {
-        // A silent node must not hold the command for an entire reply timeout beyond its own.
+    /// Sends a command during a wait. A silent node must not hold it for an entire reply timeout beyond `until`.
+    fn request_until(&mut self, command: &str, until: Instant) -> Result<RespValue> {
         let seconds_left = until.saturating_duration_since(Instant::now()).as_secs();
         let time_left = Duration::from_secs(seconds_left + 1);
-        let reply = if time_left < self.args.connect.reply_timeout {
-            Connection::connect_within(&self.args.connect, time_left)
-                .and_then(|mut connection| connection.request(&["RING"]))
+        if time_left < self.args.connect.reply_timeout {
+            Connection::connect_within(&self.args.connect, time_left)?.request(&[command])
         } else {
-            self.request(&["RING"])
-        };
+            self.request(&[command])
+        }
+    }
 
-        Ok(match reply {
-            Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
+    /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
+    fn poll(&mut self, until: Instant) -> Result<PollResult> {
+        Ok(match self.request_until("RING", until) {
+            Ok(RespValue::Bytes(text)) => self.add_readiness(serde_json::from_slice(&text)?, until),
             Ok(RespValue::Error(error)) if Cause::of(&error) == Some(Cause::NotReady) => {
                 self.connection = None;
                 PollResult::NotReady(error)
@@ -81,6 +82,22 @@ impl<'a> AdminClient<'a> {
             Err(error) if error.is::<AccessDenied>() => return Err(error),
             Err(error) => PollResult::NotReady(format!("{error:#}")),
         })
+    }
+
+    /// Completes the view of a node that reports its readiness only in INFO, once nothing else prolongs the wait.
+    fn add_readiness(&mut self, mut view: Box<View>, until: Instant) -> PollResult {
+        if view.ready.is_some() || !view.is_settled() {
+            return PollResult::View(view);
+        }
+
+        match self.request_until("INFO", until) {
+            Ok(RespValue::Bytes(info)) => view.read_readiness(&String::from_utf8_lossy(&info)),
+            Ok(other) => return PollResult::NotReady(error_message(other)),
+            // The command needs only the permission for RING, so the readiness stays unknown.
+            Err(error) if error.is::<AccessDenied>() => {}
+            Err(error) => return PollResult::NotReady(format!("{error:#}")),
+        }
+        PollResult::View(view)
     }
 
     pub fn view(&mut self) -> Result<View> {
@@ -201,6 +218,12 @@ pub fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Resu
     loop {
         match node.poll(until)? {
             PollResult::View(view) if view.is_settled() => {
+                if view.ready.is_none() {
+                    print_diagnostic(&format_args!(
+                        "warning: {} runs an earlier release, and its readiness is unknown; check it with PING",
+                        view.node
+                    ));
+                }
                 reporter.report(format!("{} is settled", view.node));
                 return Ok(());
             }

@@ -27,7 +27,7 @@ const RANDOM_TOKENS: [usize; 3] = [16, 64, 256];
 pub struct RingArgs {
     #[command(subcommand)]
     command: Option<RingCommand>,
-    /// Wait until the node responds, no membership change is in progress, and the node has all its records. Use this
+    /// Wait until the node is ready, no membership change is in progress, and the node has all its records. Use this
     /// between the steps of a rolling restart.
     #[arg(long)]
     wait: bool,

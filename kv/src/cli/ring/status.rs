@@ -37,6 +37,10 @@ pub struct View {
     pub held_back: Option<String>,
     /// A hash of the old replica sets.
     pub layout: Option<String>,
+    /// Whether the node is ready, as for /readyz. Nodes up to 0.2.2 report it only in INFO.
+    pub ready: Option<bool>,
+    /// Why the node is not ready.
+    pub not_ready: Option<String>,
 }
 
 /// Why membership changes cannot finish.
@@ -146,14 +150,26 @@ impl View {
         self.members.iter().any(|member| member.id == node.to_string() && member.is_down())
     }
 
-    /// Returns whether no change is in progress and the node is an active, serving member with nothing to pull, hand
+    /// Takes the readiness from a reply to INFO. The oldest releases report only their health there, or neither.
+    pub(super) fn read_readiness(&mut self, info: &str) {
+        let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
+        let health = field("health:");
+        let is_healthy = health.map(|health| health == "ok");
+        self.ready = field("ready:").map(|ready| ready == "1").or(is_healthy);
+
+        let unhealthy = health.filter(|_| is_healthy == Some(false));
+        self.not_ready = unhealthy.map(|health| format!("not serving: {health}"));
+    }
+
+    /// Returns whether no change is in progress and the node is an active, ready member with nothing to pull, hand
     /// over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
         let is_active = |member: &MemberView| member.id == self.node && member.state == "Active";
         let is_member = self.members.iter().any(is_active);
         let moves_nothing = self.slots_to_pull + self.slots_to_hand_over == 0;
         let is_final = !self.joint && !self.awaits_zones;
-        is_member && self.serves && is_final && moves_nothing && !self.is_behind()
+        let is_ready = self.serves && self.ready != Some(false);
+        is_member && is_ready && is_final && moves_nothing && !self.is_behind()
     }
 
     /// Returns whether the node may lack records that its peers have.
@@ -279,6 +295,15 @@ impl View {
         }
     }
 
+    /// Describes why the node is not ready. Empty if it is, or does not report that.
+    fn readiness(&self) -> String {
+        match (self.ready, &self.not_ready) {
+            (Some(false), Some(reason)) => format!("; not ready ({reason})"),
+            (Some(false), None) => "; not ready".into(),
+            (Some(true) | None, _) => String::new(),
+        }
+    }
+
     /// Describes the state of the ring and the node's remaining work, in one line.
     pub fn progress(&self) -> String {
         let View { epoch, node, slots_to_pull, slots_to_hand_over, .. } = self;
@@ -298,9 +323,10 @@ impl View {
             if details.is_empty() { "all members active".into() } else { details.join(", ") };
         format!(
             "epoch {epoch}: {} ({details}); {node}: {slots_to_pull} slots to pull, \
-             {slots_to_hand_over} to hand over{}",
+             {slots_to_hand_over} to hand over{}{}",
             self.phase(),
-            self.lag()
+            self.lag(),
+            self.readiness()
         )
     }
 }

@@ -383,6 +383,8 @@ impl Session<'_, '_> {
             self.run.recorder.exempt(Exemption::StartingInMinority);
         } else if !layout.ring.is_joint() {
             facts["INFO"]["ready"] = json!(u8::from(is_ok));
+            // `orrery ring --wait` does not return without this one.
+            facts["RING"]["ready"] = json!(is_ok);
         }
         facts["CLUSTER INFO"] = json!({
             "cluster_state": if is_ok { "ok" } else { "fail" },
@@ -410,7 +412,7 @@ fn listed_peers(layout: &Layout, me: NodeId, table: &str) -> Members {
     layout.members().into_iter().filter(|id| *id != me && is_listed(id)).collect()
 }
 
-/// Adds the fields of a member without pending work. `orrery ring --wait` returns on these.
+/// Adds the fields of a member without pending work. `orrery ring --wait` returns on these, if the member is ready.
 fn add_settled_facts(facts: &mut Value) {
     for report in ["RING", "INFO"] {
         for name in BACKLOG_FIELDS {

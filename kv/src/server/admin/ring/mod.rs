@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use self::reconfigure::ReconfigureError;
 #[allow(
     unused_imports,
-    reason = "only the HTTP endpoint uses the blocker, and the simulation builds none"
+    reason = "only the HTTP endpoint uses them, and the simulation builds none"
 )]
 pub(in crate::server) use self::report::{blocker, describe};
 use crate::{
@@ -176,11 +176,7 @@ pub enum WouldLose {
 pub fn run(server: &Arc<Server>, command: &RingCommand<'_>) -> Result<String, RingError> {
     let ring = server.node.ring();
     match command {
-        RingCommand::Show => {
-            let mut report = describe(server, &ring);
-            report["replica_sets"] = report::replica_sets(&ring);
-            Ok(format!("{report:#}"))
-        }
+        RingCommand::Show => Ok(format!("{:#}", report::reply(server, &ring))),
         RingCommand::Leave(node) => leave(server, &ring, &[*node]),
         RingCommand::Evict { nodes, force, accept_loss: true } => {
             accept_loss(server, &ring, nodes, *force)

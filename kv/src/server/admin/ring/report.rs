@@ -11,6 +11,7 @@ use crate::{
     core::{ring::Ring, types::NodeId},
     node::sync::atomic::Ordering::Acquire,
     server::{
+        admin::readiness,
         cluster::{capacity, clock_skew},
         state::Server,
     },
@@ -99,8 +100,20 @@ pub(in crate::server) fn describe(server: &Server, ring: &Ring) -> Value {
     })
 }
 
+/// Returns the reply to `RING`.
+pub(super) fn reply(server: &Server, ring: &Ring) -> Value {
+    let mut report = describe(server, ring);
+    report["replica_sets"] = replica_sets(ring);
+
+    // `orrery ring --wait` stands in for /readyz, so it gets the same verdict.
+    let not_ready = readiness::check(&server.process).err();
+    report["ready"] = not_ready.is_none().into();
+    report["not_ready"] = not_ready.map(|reason| reason.to_string()).into();
+    report
+}
+
 /// Lists the distinct old replica sets, each as the ids of its members. A backup needs a majority of each.
-pub(super) fn replica_sets(ring: &Ring) -> Value {
+fn replica_sets(ring: &Ring) -> Value {
     let mut sets: BTreeSet<BTreeSet<NodeId>> = BTreeSet::new();
     for owners in ring.owner_sets() {
         let old_replicas = owners.members(owners.old());

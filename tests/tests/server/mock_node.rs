@@ -1,0 +1,69 @@
+//! The command line against a node with fixed replies, such as those of an earlier release.
+
+use std::{
+    io::{BufRead as _, BufReader, Write as _},
+    net::{TcpListener, TcpStream},
+    thread,
+};
+
+use serde_json::{Value, json};
+use tests::process::orrery;
+
+/// Starts a node that sends the encoded reply of each command name, and returns its address.
+fn mock_node(replies: Vec<(&'static str, String)>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let serve = move |stream: TcpStream| {
+        // A command's name is a line of its own.
+        for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+            if let Some((_, reply)) = replies.iter().find(|(name, _)| *name == line) {
+                (&stream).write_all(reply.as_bytes()).unwrap();
+            }
+        }
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            serve(stream.unwrap());
+        }
+    });
+    address
+}
+
+fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+/// Returns the reply to RING of a member without pending work, with this readiness.
+fn idle_ring(ready: Option<bool>) -> String {
+    let member = json!({ "id": "n1", "address": "a:1", "state": "Active", "tokens": 1, "slots": 1, "share": 1.0 });
+    let mut ring = json!({
+        "cluster": "c", "epoch": 1, "joint": false, "replication": 1, "node": "n1", "serves": true,
+        "released": false, "members": [member], "slots_to_pull": 0, "slots_to_hand_over": 0,
+        "peers_to_compare": [], "records_behind": 0,
+    });
+    if let Some(ready) = ready {
+        ring["ready"] = Value::Bool(ready);
+    }
+    bulk(&ring.to_string())
+}
+
+#[test]
+fn ring_wait_needs_readiness_from_ring_or_else_from_info() {
+    let denied = "-NOPERM this user may not run INFO\r\n".to_string();
+    for (ready, info, expected_code, expected) in [
+        (Some(true), denied.clone(), 0, "n1 is settled"),
+        (Some(false), denied.clone(), 1, "; not ready"),
+        (None, bulk("health:ok\r\nready:1\r\n"), 0, "n1 is settled"),
+        (None, bulk("health:ok\r\nready:0\r\n"), 1, "; not ready"),
+        (None, bulk("health:clock_skew\r\nready:0\r\n"), 1, "(not serving: clock_skew)"),
+        (None, bulk("health:disk_stalled\r\n"), 1, "(not serving: disk_stalled)"),
+        (None, bulk("node:n1\r\n"), 0, "its readiness is unknown"),
+        (None, denied, 0, "its readiness is unknown"),
+    ] {
+        let address = mock_node(vec![("RING", idle_ring(ready)), ("INFO", info.clone())]);
+        let (code, _, message) =
+            orrery(&["ring", "--wait", "--timeout", "1ms", "--connect", &address]);
+        assert_eq!(code, Some(expected_code), "{ready:?}, {info:?}: {message}");
+        assert!(message.contains(expected), "{ready:?}, {info:?}: {message}");
+    }
+}
