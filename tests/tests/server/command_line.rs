@@ -191,9 +191,10 @@ fn dev_restarts_the_cluster_in_its_data_directory() {
     let (code, _, message) = orrery(&["dev", "--nodes", "3", "--port", &port, "--data", &data]);
     assert_eq!(code, Some(1));
     assert!(message.contains("holds a 1-node cluster, but --nodes is 3"), "{message}");
-    let dev = start(&["--replication", "1"]);
+    let dev = start(&["--replication", "1", "--max-value", "999"]);
     assert_eq!(client().get::<_, String>("a").unwrap(), "b");
     dev.logs("--replication 1 is ignored");
+    dev.logs("--max-value 999 is ignored");
     stop(dev);
     let other_port = consecutive_ports(1).to_string();
     let (code, _, message) = orrery(&["dev", "--port", &other_port, "--data", &data]);

@@ -67,3 +67,13 @@ fn ring_wait_needs_readiness_from_ring_or_else_from_info() {
         assert!(message.contains(expected), "{ready:?}, {info:?}: {message}");
     }
 }
+
+#[test]
+fn ring_timeout_implies_wait() {
+    let address = mock_node(vec![("RING", idle_ring(Some(false)))]);
+    assert_eq!(orrery(&["ring", "--connect", &address]).0, Some(0));
+
+    let (code, _, message) = orrery(&["ring", "--timeout", "1ms", "--connect", &address]);
+    assert_eq!(code, Some(1), "{message}");
+    assert!(message.contains("is not settled after 0.001 s (--timeout)"), "{message}");
+}

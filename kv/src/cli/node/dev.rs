@@ -27,7 +27,10 @@ use super::{
 };
 use crate::{
     cli::{args::PASSWORD_VARIABLE, client::print_diagnostic, signals::on_signal},
-    core::ring::{Member, MemberState, Ring},
+    core::{
+        ring::{Member, MemberState, Ring},
+        types::Limits,
+    },
     log::{Escaped, NonBlockingWriter},
     server::DEFAULT_REPLICATION,
 };
@@ -242,10 +245,8 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     let numbers = existing.to_start(args.nodes)?;
     let wanted = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
     let replication = existing.ring.as_ref().map_or(wanted, |ring| ring.replication());
-    if args.replication.is_some() && wanted != replication {
-        print_diagnostic(&format_args!(
-            "--replication {wanted} is ignored: this cluster has R = {replication}"
-        ));
+    if let Some(ring) = &existing.ring {
+        warn_about_ignored_options(args, ring);
     }
     let clients: Vec<u16> = numbers.iter().map(|number| args.port + number - 1).collect();
     check_ports(&clients)?;
@@ -289,6 +290,31 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     output.line(banner(args, files.security.as_ref(), &clients, replication, next).as_bytes());
     supervise(&events, clients.len())?;
     Ok(shut_down(nodes, args, &output))
+}
+
+/// Warns about options that apply only to a new cluster. The nodes' own warnings are not shown.
+fn warn_about_ignored_options(args: &DevArgs, ring: &Ring) {
+    let replication = ring.replication();
+    if let Some(wanted) = args.replication.filter(|wanted| usize::from(*wanted) != replication) {
+        print_diagnostic(&format_args!(
+            "--replication {wanted} is ignored: this cluster has R = {replication}"
+        ));
+    }
+
+    // A default value may not have been given.
+    let defaults = Limits::default();
+    let wanted = args.limits.to_limits();
+    let actual = ring.limits();
+    for (flag, wanted, default, actual) in [
+        ("--max-key", wanted.key, defaults.key, actual.key),
+        ("--max-value", wanted.value, defaults.value, actual.value),
+    ] {
+        if wanted != default && wanted != actual {
+            print_diagnostic(&format_args!(
+                "{flag} {wanted} is ignored: this cluster has {actual}, which `orrery limits` raises"
+            ));
+        }
+    }
 }
 
 /// Reports the nodes that exit, until a termination signal arrives. Fails once none of the `left` nodes is running.

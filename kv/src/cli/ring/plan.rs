@@ -21,6 +21,8 @@ use crate::{
 
 /// Tokens per member in the random rings that serve as a baseline.
 const RANDOM_TOKENS: [usize; 3] = [16, 64, 256];
+/// The timeout of `--wait` without `--timeout`.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -31,9 +33,9 @@ pub struct RingArgs {
     /// between the steps of a rolling restart.
     #[arg(long)]
     wait: bool,
-    /// With --wait, exit with 1 after this long.
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration_in("1ms", "7d", None))]
-    timeout: Duration,
+    /// Wait like --wait, and exit with 1 after this long [default with --wait: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = duration_in("1ms", "7d", None))]
+    timeout: Option<Duration>,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -120,7 +122,7 @@ struct Plan {
 pub fn run(args: &RingArgs) -> Result<bool> {
     match &args.command {
         Some(RingCommand::Plan(args)) => plan(args),
-        None => membership::show(&args.node, args.wait.then_some(args.timeout)),
+        None => membership::show(&args.node, args.timeout.or(args.wait.then_some(WAIT_TIMEOUT))),
     }
 }
 
