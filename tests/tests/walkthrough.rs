@@ -508,6 +508,8 @@ const NOT_RUN: &[&str] = &[
     "orrery dev --nodes 3",
     "orrery completions bash > ~/.local/share/bash-completion/completions/orrery",
     "orrery man ~/.local/share/man/man1",
+    // The tests of the command line run it.
+    "orrery del",
     // The tests of zones run it, on a cluster that can spare a zone.
     "orrery leave --zone c",
     // `.ci/run` or `cargo verify` runs them.

@@ -6,6 +6,7 @@ use std::{
     thread,
 };
 
+use kv::core::env::Failure;
 use serde_json::{Value, json};
 use tests::process::orrery;
 
@@ -76,4 +77,29 @@ fn ring_timeout_implies_wait() {
     let (code, _, message) = orrery(&["ring", "--timeout", "1ms", "--connect", &address]);
     assert_eq!(code, Some(1), "{message}");
     assert!(message.contains("is not settled after 0.001 s (--timeout)"), "{message}");
+}
+
+#[test]
+fn timeout_advice_names_only_what_the_command_line_can_do() {
+    let plain = format!("-{}\r\n", Failure::Timeout);
+    let conditional =
+        "-TIMEOUT too few replicas responded in time; settle the outcome with GETEX\r\n";
+    let address =
+        mock_node(vec![("GET", plain.clone()), ("SET", plain), ("DEL", conditional.into())]);
+
+    for (command, advice) in [
+        (&["get", "k"][..], "nothing was read; retry"),
+        (&["put", "k", "v"], "repeat `orrery put`"),
+        (&["del", "k"], "repeat `orrery del`"),
+        (&["del", "k", "--json"], "repeat `orrery del`"),
+    ] {
+        let (code, output, errors) = orrery(&[command, &["--connect", &address]].concat());
+        let message = output + &errors;
+        assert_eq!(code, Some(1), "{message}");
+        assert!(message.contains("TIMEOUT too few replicas responded in time; "), "{message}");
+        assert!(message.contains(advice), "{message}");
+        for name in ["GETEX", "UNLINK", "SET", "MULTI"] {
+            assert!(!message.contains(name), "{message}");
+        }
+    }
 }

@@ -181,6 +181,7 @@ fn restore_writes_at_quorum_regardless_of_the_default_level() {
     assert!(refused(&restore).contains("cannot check"));
     let error = refused(&[&restore[..], &["--prefer", "backup"]].concat());
     assert!(error.contains("TIMEOUT"), "{error}");
+    assert!(!error.contains("UNLINK"), "{error}");
     run_ok(&cluster, &["restore", &backup_path, "--level", "one"]);
 }
 

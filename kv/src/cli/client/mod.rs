@@ -1,5 +1,6 @@
 //! `orrery get`, `put`, `del` and `status`, and the output functions that all commands share.
 
+pub(super) mod advice;
 pub(super) mod cause;
 mod connection;
 pub(super) mod escape;
@@ -16,7 +17,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Map, Number, Value, json};
 
 pub use self::connection::{AccessDenied, Connection, OptionNames};
-use self::escape::{JsonBytes, printable};
+use self::{
+    advice::Attempt,
+    escape::{JsonBytes, printable},
+};
 use super::{args::ClientArgs, signals::on_signal};
 use crate::{core::types::MAX_VALUE_BYTES, log, resp::codec::reply_parser::RespValue};
 
@@ -69,7 +73,7 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
             }
             Ok(false)
         }
-        other => report_failure(args, other),
+        other => report_failure(args, other, Attempt::Get),
     }
 }
 
@@ -145,7 +149,7 @@ pub fn put(
             show(args, &text, json!({ "key": JsonBytes::new(key), "written": true }))?;
             Ok(true)
         }
-        other => report_failure(args, other),
+        other => report_failure(args, other, Attempt::Put),
     }
 }
 
@@ -157,7 +161,7 @@ pub fn delete(args: &ClientArgs, key: &[u8]) -> Result<bool> {
             show(args, text, json!({ "key": JsonBytes::new(key), "deleted": count > 0 }))?;
             Ok(count > 0)
         }
-        other => report_failure(args, other),
+        other => report_failure(args, other, Attempt::Delete),
     }
 }
 
@@ -176,7 +180,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
                 }
                 Ok(true)
             }
-            other => report_failure(args, other),
+            other => report_failure(args, other, Attempt::Other),
         };
     }
     // Exit immediately, even while waiting for an unresponsive node.
@@ -306,8 +310,11 @@ pub fn print_diagnostic(line: &dyn Display) {
     log::print_stderr(&log::Escaped(line).to_string());
 }
 
-fn report_failure(args: &ClientArgs, answer: RespValue) -> Result<bool> {
-    let error = error_message(answer);
+fn report_failure(args: &ClientArgs, answer: RespValue, attempt: Attempt) -> Result<bool> {
+    let error = match answer {
+        RespValue::Error(error) => advice::adapt(&error, attempt),
+        other => error_message(other),
+    };
     if args.json {
         print_line(&json!({ "error": error }))?;
     } else {
@@ -319,7 +326,7 @@ fn report_failure(args: &ClientArgs, answer: RespValue) -> Result<bool> {
 /// Returns the error message for an error reply, or for a reply of an unexpected type.
 pub fn error_message(answer: RespValue) -> String {
     match answer {
-        RespValue::Error(error) => error,
+        RespValue::Error(error) => advice::adapt(&error, Attempt::Other),
         RespValue::Text(_)
         | RespValue::Bytes(_)
         | RespValue::Number(_)

@@ -6,7 +6,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::info::{Info, Side};
 use crate::{
-    cli::client::{AccessDenied, Connection, OptionNames, print_diagnostic},
+    cli::client::{
+        AccessDenied, Connection, OptionNames,
+        advice::{self, Attempt},
+        print_diagnostic,
+    },
     client::options::Credentials,
     resp::codec::reply_parser::RespValue,
 };
@@ -111,7 +115,8 @@ impl Server {
             );
             ensure!(
                 TRANSIENT.contains(&code) && attempt < MAX_ATTEMPTS,
-                "{address} replied {error}"
+                "{address} replied {}",
+                advice::adapt(error, Attempt::Other)
             );
             thread::sleep(FIRST_BACKOFF * 2_u32.pow(attempt - 1));
         }

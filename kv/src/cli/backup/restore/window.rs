@@ -5,7 +5,12 @@ use anyhow::{Context as _, Result, anyhow};
 
 use super::report::{Outcome, Report};
 use crate::{
-    cli::client::{Connection, cause::Cause, error_message},
+    cli::client::{
+        Connection,
+        advice::{self, Attempt},
+        cause::Cause,
+        error_message,
+    },
     core::{
         record::Record,
         time::Timestamp,
@@ -191,7 +196,7 @@ impl Window {
         if !matches!(self.failure, Some(RestoreError::Permanent(_))) {
             let is_transient = TRANSIENT.iter().any(|code| error.starts_with(code));
             let kind = if is_transient { RestoreError::Transient } else { RestoreError::Permanent };
-            self.failure = Some(kind(anyhow!(error)));
+            self.failure = Some(kind(anyhow!(advice::adapt(&error, Attempt::Other))));
         }
     }
 }
