@@ -95,6 +95,30 @@ fn full_node_rejects_only_conditional_commands_that_can_grow_a_value() {
 }
 
 #[test]
+fn register_copies_of_renewed_values_do_not_fill_a_node() {
+    let cluster = Cluster::start(2, &[&LIMITED[..], &PATIENT].concat());
+    let mut connection = cluster.connect(0);
+    let value = "v".repeat(VALUE);
+    let keys = Vec::from_iter((0..LIMIT / VALUE * 2 / 3).map(|number| format!("session{number}")));
+    for key in &keys {
+        assert_eq!(reply(&mut connection, &["SET", key, &value]), "OK");
+    }
+
+    for key in &keys {
+        assert_eq!(reply(&mut connection, &["EXPIRE", key, "3600"]), "1");
+        assert_eq!(reply(&mut connection, &["SET", "login", "1"]), "OK");
+    }
+    assert_eq!(reply(&mut connection, &["INCR", "login"]), "2");
+
+    // This takes the records to the limit, and the dataset more than an eighth above it.
+    let mut mset = vec!["MSET".to_string()];
+    for number in 0..LIMIT / VALUE / 3 {
+        mset.extend([format!("new{number}"), value.clone()]);
+    }
+    assert_eq!(reply(&mut connection, &Vec::from_iter(mset.iter().map(String::as_str))), "OK");
+}
+
+#[test]
 fn unlinks_of_absent_keys_stop_an_eighth_above_the_limit() {
     let cluster = Cluster::start(1, &LIMITED);
     let mut connection = cluster.connect(0);

@@ -25,6 +25,7 @@ mod message;
 mod operation;
 mod proposer;
 mod proposers;
+mod reclaim;
 mod slot_map;
 mod small_map;
 mod state;

@@ -255,7 +255,8 @@ impl Registers {
 
         let turns = &self.coordinator_turns;
         let now = env.now();
-        let is_due = proposer.waiting.values().any(|waiting| waiting.is_ready(slot, turns, now));
+        let is_due = proposer.waiting.values().any(|waiting| waiting.is_ready(slot, turns, now))
+            || self.must_release_results(&proposer);
         // A register that is full waits for its writes.
         let has_capacity =
             proposer.chosen.is_empty() || proposer.contents.pending_bytes() < max_message_bytes();

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-use super::*;
+use super::{reclaim::MAX_IDLE_CONTENT_BYTES, *};
 use crate::core::{
     env::{Clock, Reply, Request},
-    record::Record,
+    record::{Record, Version},
     ring::{RING_SIZE, Ring},
-    time::{ClockError, Micros, Timestamp},
-    types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot},
+    time::{ClockError, Deadline, Micros, Timestamp},
+    types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value},
 };
 
 const TICK: Micros = Micros::from_millis(20);
@@ -238,4 +238,34 @@ fn duplicate_answer_does_not_complete_the_next_batch() {
 
     assert_eq!(cluster.acknowledged(), 2);
     assert_eq!(cluster.value("k").as_deref(), Some("2"));
+}
+
+#[test]
+fn large_results_are_released_once_the_registers_are_large() {
+    const VALUE_BYTES: usize = 256 * 1024;
+    let mut cluster = Cluster::new();
+    let value = Some(Value::trusted(&"v".repeat(VALUE_BYTES)));
+    let record = Record { version: Version::first_step(cluster.effects.now()), value };
+    let expiry = Ttl::At(Deadline::MAX_MS.try_into().unwrap());
+
+    let keys = 2 * MAX_IDLE_CONTENT_BYTES / VALUE_BYTES;
+    for number in 0..keys {
+        let key = Key::trusted(&format!("k{number}"));
+        cluster.stored.insert(key.clone(), record.clone());
+        let operations = [Operation::Expire(expiry, TtlCondition::default())].into();
+        let command = Command { key, operations, mode: Mode::Presence };
+        cluster.step(cluster.replicas[0], RegisterInput::Command(RequestId(1), command));
+        cluster.settle();
+    }
+
+    assert_eq!(cluster.acknowledged(), keys);
+    let has_expiry = |record: &Record| record.value.as_ref().and_then(Value::deadline).is_some();
+    assert!(cluster.stored.values().all(has_expiry));
+
+    // The first results cost no further round, and stay.
+    let expected = MAX_IDLE_CONTENT_BYTES - VALUE_BYTES..=MAX_IDLE_CONTENT_BYTES;
+    for machine in cluster.machines.values() {
+        let bytes = machine.content_bytes();
+        assert!(expected.contains(&bytes), "the registers hold {bytes} bytes");
+    }
 }

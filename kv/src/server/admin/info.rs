@@ -167,6 +167,8 @@ fn memory_section(process: &ProcessState, lines: &mut Lines) {
 
     let dataset = process.node().map_or(0, |server| dataset_bytes(&server.node));
     lines.add_bytes("used_memory_dataset", dataset);
+    let registers = process.node().map_or(0, |server| server.node.register_bytes());
+    lines.add("used_memory_registers", registers);
 
     lines.add_bytes("maxmemory", process.max_memory);
     lines.add("maxmemory_policy", "noeviction");

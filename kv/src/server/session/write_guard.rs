@@ -29,7 +29,7 @@ use crate::{
     },
     server::{
         shared::{
-            memory_limit::{hard_limit, reclaim_and_count},
+            memory_limit::{bytes_without_hints, hard_limit, reclaim_and_count},
             status::Pressure,
         },
         state::{
@@ -125,7 +125,9 @@ pub fn check_bulk<'a>(
     for (owner, added) in added_bytes {
         let (used, max) = if owner == server.node.id() {
             let max = server.serving.max_memory();
-            (reclaim_and_count(&server.node, max), max)
+            reclaim_and_count(&server.node, max);
+            // As in a peer's figures, hints and registers give way to records.
+            (bytes_without_hints(&server.node), max)
         } else {
             // A peer that is down, or reports no figures, does not block the write.
             let Some(vitals) = server.links.vitals(owner) else { continue };

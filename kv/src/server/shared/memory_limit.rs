@@ -69,7 +69,8 @@ pub(crate) fn largest_record(node: &Node<impl Ports>) -> usize {
     (0..node.shards()).map(|index| node.inspect(index, Shard::largest_record)).max().unwrap_or(0)
 }
 
-/// Like [`dataset_bytes`], but above the limit `max` it first frees expired values and hints.
+/// Like [`dataset_bytes`], but above the limit `max` it first frees expired values and hints. The result exceeds `max` only if
+/// the records do, or the registers alone.
 pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
     let used = dataset_bytes(node);
     if max == 0 || used <= max {
@@ -82,8 +83,10 @@ pub fn reclaim_and_count(node: &Node<impl Ports>, max: u64) -> u64 {
     // Hints that have arrived meanwhile are freed at the next count. They must not make the node reject a write, so
     // they count only up to the limit.
     let with_hints = dataset_bytes(node);
-    let without_hints = bytes_without_hints(node) + node.register_bytes() as u64;
-    let ceiling = without_hints.max(max);
+
+    // So do registers, whose copies of the values leave by themselves. If they do not, as when rounds keep failing, the limit
+    // applies to them separately.
+    let ceiling = bytes_without_hints(node).max(node.register_bytes() as u64).max(max);
     with_hints.min(ceiling)
 }
 

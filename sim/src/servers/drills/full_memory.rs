@@ -9,7 +9,7 @@ use harness::Violation;
 use kv::server::Options;
 use madsim::time::sleep;
 
-use super::{REACTION_TIMEOUT, expect, process::DrillProcess, violated};
+use super::{REACTION_TIMEOUT, expect, numeric_field, process::DrillProcess, violated};
 use crate::servers::{
     Run,
     client::{NOT_APPLIED_CODES, reply_parser::Reply},
@@ -141,8 +141,15 @@ impl Run<'_> {
         .await
     }
 
-    /// Returns the size of a node's dataset in bytes.
+    /// Returns the size of a node's dataset in bytes, without the registers, which may take it above the limit.
     async fn dataset(&self, node: u32) -> Result<u64, Violation> {
-        self.await_field(node, "memory", "used_memory_dataset").await
+        expect(async || {
+            let info = self.text(node, &["INFO", "memory"]).await;
+            let registers = numeric_field(&info, "used_memory_registers").unwrap_or(0);
+            let dataset = numeric_field(&info, "used_memory_dataset");
+            let bytes = dataset.map(|bytes| bytes.saturating_sub(registers));
+            bytes.ok_or_else(|| format!("n{node} does not report used_memory_dataset"))
+        })
+        .await
     }
 }
