@@ -144,6 +144,20 @@ fn misspelled_variable_gets_a_warning_and_an_unrelated_one_none() {
 }
 
 #[test]
+fn check_warns_about_two_replicas_with_quorums() {
+    for (file, is_warned) in [
+        ("replication = 2", true),
+        ("replication = 2\ndefault-read = 'one'", true),
+        ("replication = 2\ndefault-read = 'one'\ndefault-write = 'session'", false),
+        ("replication = 3", false),
+    ] {
+        let (code, _, errors) = check(file, &[], &[]);
+        assert_eq!(code, Some(0), "{errors}");
+        assert_eq!(errors.contains("survives no failure"), is_warned, "{file}: {errors}");
+    }
+}
+
+#[test]
 fn one_file_serves_founders_and_joiners_and_a_mismatch_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = [(); 3].map(|()| free_addresses());
@@ -156,6 +170,7 @@ fn one_file_serves_founders_and_joiners_and_a_mismatch_is_rejected() {
     let mut first = serve(&file, &addresses[0], &[]);
     let mut mismatched = serve(&file, &addresses[1], &[("ORRERY_MAX_KEY", "50")]);
     assert_eq!(wait_until_ready(&mut first), "n1");
+    first.logs("R = 2 with quorums survives no failure");
     assert_eq!(mismatched.wait().code(), Some(1));
     mismatched.logs("--max-key is 50, but the cluster was formed with 99");
     assert_eq!(wait_until_ready(&mut serve(&file, &addresses[2], &[])), "n2");

@@ -32,7 +32,10 @@ use crate::{
         types::Limits,
     },
     log::{Escaped, NonBlockingWriter},
-    server::DEFAULT_REPLICATION,
+    server::{
+        DEFAULT_REPLICATION,
+        config::redundancy::{NEEDS_BOTH_REPLICAS, needs_both_replicas},
+    },
 };
 
 const DEFAULT_NODES: u16 = 3;
@@ -247,6 +250,9 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     let replication = existing.ring.as_ref().map_or(wanted, |ring| ring.replication());
     if let Some(ring) = &existing.ring {
         warn_about_ignored_options(args, ring);
+    }
+    if needs_both_replicas(replication, args.options.default_levels()) {
+        print_diagnostic(&format_args!("warning: {NEEDS_BOTH_REPLICAS}"));
     }
     let clients: Vec<u16> = numbers.iter().map(|number| args.port + number - 1).collect();
     check_ports(&clients)?;

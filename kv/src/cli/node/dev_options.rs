@@ -3,6 +3,7 @@
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, parser::ValueSource};
 
 use super::config::options::ServeArgs;
+use crate::core::quorum::Level;
 
 /// The options that `orrery dev` sets itself, or has in its own form. So it has the security options, as `--secure`.
 const MANAGED: &str = "config client advertise-client peer advertise-peer http initial-cluster join replication data \
@@ -12,6 +13,16 @@ const ALLOW_FLUSH: &str = "allow_flush";
 
 /// The options that were given, each as one argument of a command line.
 pub struct NodeOptions(pub Vec<String>);
+
+impl NodeOptions {
+    /// Returns the nodes' default levels of reads and of writes.
+    pub(super) fn default_levels(&self) -> [Level; 2] {
+        ["--default-read=", "--default-write="].map(|flag| {
+            let given = self.0.iter().find_map(|option| option.strip_prefix(flag)?.parse().ok());
+            given.unwrap_or_default()
+        })
+    }
+}
 
 fn options() -> Vec<Arg> {
     let is_passed_on = |arg: &&Arg| {

@@ -15,7 +15,10 @@ use crate::{
         client::{print_diagnostic, print_line},
     },
     log::Escaped,
-    server::{self, DEFAULT_REPLICATION, Settings, Start},
+    server::{
+        self, DEFAULT_REPLICATION, Settings, Start,
+        config::redundancy::{NEEDS_BOTH_REPLICAS, needs_both_replicas},
+    },
 };
 
 /// Lines are aligned up to this width.
@@ -54,6 +57,10 @@ pub fn run(args: &ConfigCheckArgs, layers: &Layers) -> Result<bool> {
             "warning: --initial-cluster lacks {}, so this node starts only with a member's data; add --join",
             settings.advertise_peer
         ));
+    }
+    let replication = args.serve.replication.map_or(DEFAULT_REPLICATION, usize::from);
+    if needs_both_replicas(replication, [settings.default_read, settings.default_write]) {
+        print_diagnostic(&format_args!("warning: {NEEDS_BOTH_REPLICAS}"));
     }
     for text in layers.warnings.iter() {
         print_diagnostic(&format_args!("warning: {text}"));

@@ -35,6 +35,7 @@ use crate::{
         config::{
             identity::{Identity, identity},
             options::Options,
+            redundancy::{NEEDS_BOTH_REPLICAS, needs_both_replicas},
             settings::{Ended, Settings, Start},
         },
         host::timers::Timers,
@@ -399,6 +400,10 @@ async fn reject_handshake(tls: Arc<Tls>, socket: TcpStream) {
 fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<TcpListener>) {
     if let Err(reason) = server.check_gc_grace() {
         warn!(reason, "conditional writes are unavailable, and DEL is a plain write");
+    }
+    let levels = [server.settings.default_read, server.settings.default_write];
+    if needs_both_replicas(server.node.ring().replication(), levels) {
+        warn!("{NEEDS_BOTH_REPLICAS}");
     }
 
     server.spawn(timers.run(server.node.clone()));
