@@ -1,7 +1,7 @@
 //! `orrery dev`: a local cluster with one child process per node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs,
     io::{BufRead as _, BufReader},
     net::{SocketAddr, TcpListener},
@@ -24,6 +24,7 @@ use super::{
     config::{layers, options::LimitArgs},
     dev_options::NodeOptions,
     dev_security::{DEV_USER, DevSecurity},
+    dev_startup::{Event, Pollers, wait_until_ready},
 };
 use crate::{
     cli::{args::PASSWORD_VARIABLE, client::print_diagnostic, signals::on_signal},
@@ -78,16 +79,6 @@ pub struct DevArgs {
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the nodes may take to stop before they are killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait for the next node to become ready.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
-
-enum Event {
-    /// The node with this number is ready, and has this member id.
-    Ready(u16, String),
-    /// The node with this number has exited.
-    Exited(u16),
-    Stop,
-}
 
 /// The cluster that an earlier run left in `--data`.
 #[derive(Default)]
@@ -263,32 +254,27 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     on_signal(move || {
         let _ = stop.send(Event::Stop);
     })?;
+
+    // Without credentials, only the nodes that become ready show progress.
+    let credentials = files.security.as_ref().and_then(|security| security.credentials().ok());
+    let pollers = Pollers::new(credentials.unwrap_or_default());
     let mut nodes = Nodes(Vec::new());
     let http = http_addresses(&clients)?;
-    for (number, http) in numbers.iter().zip(&http) {
-        nodes.0.push(start(args, (&clients, &existing), (*number, *http), &files, &sender)?);
+    for ((&number, http), port) in numbers.iter().zip(&http).zip(&clients) {
+        nodes.0.push(start(args, (&clients, &existing), (number, *http), &files, &sender)?);
+        let sender = sender.clone();
+        pollers.add(*port, move |links| _ = sender.send(Event::Links(number, links)));
     }
     drop(sender);
 
     // Non-blocking, so that a stalled reader cannot hold up supervision.
     let output = NonBlockingWriter::to_standard_output()?;
-    let mut ready = BTreeMap::new();
-    while ready.len() < clients.len() {
-        match events.recv_timeout(STARTUP_TIMEOUT) {
-            Ok(Event::Ready(number, id)) => drop(ready.insert(number, id)),
-            Ok(Event::Exited(number)) => bail!("node {number} exited before it was ready"),
-            Ok(Event::Stop) => return Ok(shut_down(nodes, args, &output)),
-            // No time limit with existing data: a node that fails exits and logs the cause.
-            Err(_) if args.data.is_some() => {
-                print_diagnostic(&format_args!(
-                    "nodes are not ready yet; they may be replaying journals"
-                ));
-            }
-            Err(_) => bail!("the nodes are not ready after {STARTUP_TIMEOUT:?}"),
-        }
-    }
+    let ids = wait_until_ready(&events, clients.len(), args.data.is_some())?;
+    drop(pollers);
+    let Some(ids) = ids else { return Ok(shut_down(nodes, args, &output)) };
+
     let scheme = if args.secure { "https" } else { "http" };
-    for (id, port) in ready.values().zip(&clients) {
+    for (id, port) in ids.iter().zip(&clients) {
         output.line(format!("{id}  127.0.0.1:{port}").as_bytes());
     }
     output.line(format!("Status page: {scheme}://{}/", http[0]).as_bytes());
@@ -334,7 +320,7 @@ fn supervise(events: &Receiver<Event>, mut left: usize) -> Result<()> {
                 }
                 print_diagnostic(&format_args!("node {number} exited; {left} still running"));
             }
-            Ok(Event::Ready(..)) => {}
+            Ok(Event::Links(..) | Event::Ready(..)) => {}
             Ok(Event::Stop) | Err(_) => return Ok(()),
         }
     }

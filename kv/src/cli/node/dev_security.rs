@@ -6,7 +6,10 @@ use anyhow::Result;
 use data_encoding::HEXLOWER;
 
 use super::certs::{Authority, DEFAULT_DAYS, LOOPBACK, Subject, write_private};
-use crate::resp::acl::Users;
+use crate::{
+    client::options::{ConnectOptions, Credentials},
+    resp::acl::Users,
+};
 
 /// The only user of a new development cluster.
 pub(super) const DEV_USER: &str = "admin";
@@ -38,6 +41,18 @@ impl DevSecurity {
             write_private(&password_file, &(password + "\n"))?;
         }
         Ok(Self { ca: authority.cert, password_file, cert, key, acl_file })
+    }
+
+    /// Returns the credentials with which a client connects.
+    pub(super) fn credentials(&self) -> Result<Credentials> {
+        let options = ConnectOptions {
+            user: Some(DEV_USER.into()),
+            password: None,
+            password_file: Some(self.password_file.clone()),
+            ca_file: Some(self.ca.clone()),
+            identity: None,
+        };
+        options.load(&[])
     }
 
     /// Returns the flags of `orrery serve`.

@@ -6,4 +6,5 @@ pub(super) mod config;
 pub(super) mod dev;
 mod dev_options;
 mod dev_security;
+mod dev_startup;
 pub(super) mod serve;
