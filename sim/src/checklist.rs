@@ -215,6 +215,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
     events.extend([World::Node, World::Full].map(|world| longest_outage_event(world).to_owned()));
 
     events.push(HEALTHY_LATENCY_EVENT.into());
+    events.push("registers: results were released early".into());
     events.extend(CLOCK_EVENTS.map(String::from));
 
     let counters = timeout_counters().map(|name| CoverageAssertion::new(Topic::Note, name));

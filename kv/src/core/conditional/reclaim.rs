@@ -17,8 +17,12 @@ impl Registers {
     /// Returns whether a proposer must run a round only to drop its results. At rest they are all on a majority, so one
     /// round drops them all.
     pub(super) fn must_release_results(&self, proposer: &Proposer) -> bool {
-        self.content_bytes > knob!(MAX_IDLE_CONTENT_BYTES)
+        let must_release = self.content_bytes > knob!(MAX_IDLE_CONTENT_BYTES)
             && proposer.is_at_rest()
-            && proposer.contents.pending_bytes() >= knob!(MIN_RELEASED_BYTES)
+            && proposer.contents.pending_bytes() >= knob!(MIN_RELEASED_BYTES);
+        if must_release {
+            probe!(crate::knobs::reach("registers: results were released early"));
+        }
+        must_release
     }
 }
