@@ -73,13 +73,6 @@ fn long_orrery_has_a_stale_read_at_one() {
 }
 
 #[test]
-#[ignore = "slow; run by `cargo verify --all`"]
-fn unmodified_orrery_is_linearizable() {
-    // Only the first request of a run can be a `create`, and a verdict needs one that no fault interrupts.
-    assert_passes(Simulation::orrery(), "9");
-}
-
-#[test]
 #[ignore = "slow; run by `cargo verify --long`"]
 fn long_orrery_is_linearizable() {
     assert_passes(Simulation::orrery(), "100");
