@@ -144,7 +144,7 @@ impl HybridClock {
 ///
 /// If no majority agrees, the journal breaks the tie. A clock that is behind a time that has provably passed has
 /// *regressed*, and is left out. An agreeing majority overrules the journal: in that case the clocks were ahead earlier,
-/// and have been corrected. A tie that the journal has broken allows writes, but is no evidence that a value has expired.
+/// and have been corrected. The winner of a tie may still be wrong, so it may write, but not act on expiry times.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClockGuard {
     max_drift: Micros,
@@ -356,8 +356,9 @@ impl ClockGuard {
         self.offsets.values().all(|offset| offset.unsigned_abs() <= max_offset.0)
     }
 
-    /// Checks whether this node may discard a value because its wall clock has passed the expiry time. Beyond what a
-    /// write needs, most of the established members' clocks must have reached that time too.
+    /// Checks whether this node may act on an expiry time by its wall clock. A clock that is ahead would discard a value
+    /// early, and one that is behind would give it an early expiry time. So beyond what any write needs, most of the
+    /// established members' clocks must agree with it.
     #[inline]
     pub(crate) fn check_expiry(
         &self,
@@ -366,15 +367,10 @@ impl ClockGuard {
         env: &impl Clock,
     ) -> Result<(), ClockError> {
         self.check_write(peers, clock, env)?;
-        if !self.is_on() || peers == 0 || self.are_all_near() {
-            return Ok(());
-        }
-
-        let most = self.max_offset();
-        match self.votes(peers, self.is_established).reached() {
-            Some(reached) if reached >= -signed(most.0) => Ok(()),
-            Some(reached) => Err(ClockError::Off { ahead_us: -reached, most }),
-            None => Err(ClockError::NotCompared),
+        if !self.is_on() || peers == 0 || self.are_all_near() || self.has_majority(peers) {
+            Ok(())
+        } else {
+            Err(ClockError::NotCompared)
         }
     }
 
@@ -681,8 +677,8 @@ mod tests {
     fn tie_that_the_journal_breaks_allows_writes_but_no_expiry() {
         let mut node = Restarted::new(-60_000_000);
         assert!(node.accepts(&[-HOUR]));
-        let error = ClockError::Off { ahead_us: HOUR, most: Micros(DRIFT.0 / 2) };
-        assert_eq!(node.guard.check_expiry(2, &node.clock, &node.env), Err(error));
+        let checked = node.guard.check_expiry(2, &node.clock, &node.env);
+        assert_eq!(checked, Err(ClockError::NotCompared));
 
         assert!(node.accepts(&[-HOUR, 0]));
         assert_eq!(node.guard.check_expiry(2, &node.clock, &node.env), Ok(()));

@@ -111,7 +111,8 @@ pub enum ClockError {
         /// The maximum allowed offset.
         most: Micros,
     },
-    /// Too few peers' clocks have been measured since the node started or its wall clock jumped.
+    /// Too few peers' clocks have been measured since the node started or its wall clock jumped. Or too few of them agree
+    /// with it for a command that sets or observes an expiry time.
     NotCompared,
     /// The node restarted, and its last timestamps may be ahead of its wall clock for this much longer.
     StartedAhead(Micros),
@@ -134,7 +135,8 @@ impl fmt::Display for ClockError {
                 Seconds(most.0),
             ),
             ClockError::NotCompared => f.write_str(
-                "this node's clock has not yet been compared with enough peers; retry shortly, or use another node",
+                "this node's clock has not yet been compared with enough peers that agree with it; retry shortly, use another \
+                 node, or check the clocks of all members",
             ),
             ClockError::StartedAhead(by) => write!(
                 f,

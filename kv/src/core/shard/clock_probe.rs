@@ -27,7 +27,7 @@ impl Shard {
         self.guard.check_write(self.peer_count(), &self.clock, env)
     }
 
-    /// Checks that this node's clock is trusted to decide that a value has expired, where that destroys the value.
+    /// Checks that this node's clock is trusted to set an expiry time, or to discard a value because that time has passed.
     #[inline]
     pub(crate) fn check_clock_for_expiry(&self, env: &impl Clock) -> Result<(), ClockError> {
         self.guard.check_expiry(self.peer_count(), &self.clock, env)

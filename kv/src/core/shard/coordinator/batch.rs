@@ -67,7 +67,8 @@ impl Shard {
             Request::Put { key, value, level }
                 if level != Level::Linearizable && fits_in_batch(value.as_ref()) =>
             {
-                let record = Record { version: self.first_version(id, env)?, value };
+                let version = self.first_version(id, value.as_ref(), env)?;
+                let record = Record { version, value };
 
                 // If the local store refuses the record, the put may have to be reissued or rejected, which only the
                 // general path does.

@@ -45,7 +45,7 @@ impl Shard {
 
         // A key's only replica meets every level by its own write.
         if owners.are_only(self.config.node) {
-            let Some(version) = self.first_version(request, env) else { return };
+            let Some(version) = self.first_version(request, value.as_ref(), env) else { return };
             let record = Record { version, value };
             if let Ok(None) = self.store_write(slot, &key, &record, Timestamp(0), env) {
                 return env.reply(request, Reply::Written(version));
@@ -212,9 +212,15 @@ impl Shard {
     pub(super) fn first_version(
         &mut self,
         request: RequestId,
+        value: Option<&Value>,
         env: &mut impl Env,
     ) -> Option<Version> {
-        let version = self.issue_version(env);
+        let mut version = self.issue_version(env);
+        // The expiry time comes from this node's clock. If that is behind, the replicas would discard the value early.
+        if version.is_ok() && value.is_some_and(|value| value.deadline().is_some()) {
+            version = self.check_clock_for_expiry(env).and(version);
+        }
+
         if let Err(error) = version {
             env.note(Counter::ClockRefused);
             env.reply(request, Reply::Failed(Failure::Clock(error)));
@@ -238,7 +244,11 @@ impl Shard {
 
     /// Assigns the first version and starts the write phase.
     fn write(&mut self, op: OpId, mut put: Put, env: &mut impl Env) {
-        let Some(version) = self.first_version(put.request, env) else { return };
+        let value = match &put.phase {
+            PutPhase::Querying { value, .. } => value.as_ref(),
+            PutPhase::Writing { .. } => None,
+        };
+        let Some(version) = self.first_version(put.request, value, env) else { return };
 
         if let PutPhase::Querying { value, answered } = &mut put.phase {
             let record = Record { version, value: value.take() };

@@ -251,3 +251,21 @@ fn clocks_that_were_years_behind_leave_a_lead_of_at_most_a_day() {
     measure(&mut restarted, &[2], effects.now(), effects);
     assert_eq!(restarted.lead(effects), Micros(24 * HOUR_US));
 }
+
+/// The clock that is behind wins the tie, as when it has stood still while the cluster was down.
+#[test]
+fn winner_of_a_tie_writes_only_values_without_an_expiry_time() {
+    let mut shard = guarded_shard(1, &ring(3, 3), Timestamp(0));
+    let effects = &mut Effects::default();
+    measure(&mut shard, &[2], effects.now().plus(Micros(HOUR_US)), effects);
+
+    for expiry in [None, Some(600_000.try_into().unwrap())] {
+        let value = Some(Value::trusted("v").until(expiry));
+        let put = Request::Put { key: Key::trusted("k"), value, level: Level::One };
+        shard.handle(Input::Request(RequestId(1), slot_of_k(), put), effects);
+    }
+    let rejected = Reply::Failed(Failure::Clock(ClockError::NotCompared));
+    assert!(
+        matches!(&effects.replies[..], [(_, Reply::Written(_)), (_, last)] if *last == rejected)
+    );
+}
