@@ -1,4 +1,4 @@
-//! What a majority of the established members' clocks say about this node's clock.
+//! The majority vote of the established members' clocks on this node's clock.
 //!
 //! Any majority includes a correct clock, as long as only a minority is wrong. So a time that a majority has reached has
 //! truly passed. The median of the clocks that happen to be measured proves nothing, because those may be the minority.

@@ -1,4 +1,4 @@
-//! What a shard knows of the last time that the clocks were set back. It is journaled, so that a restart keeps it.
+//! A shard's record of the last time that the clocks were set back. It is journaled, so that a restart keeps it.
 //!
 //! The high-water mark alone would resume the hybrid time where the process stopped. But a lead shrinks at a fixed rate,
 //! so the wall clock time at which it ends gives the lead at any time, also after a downtime.

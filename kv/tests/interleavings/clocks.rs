@@ -77,7 +77,8 @@ fn loom_lead_from_a_register_survives_a_concurrent_write() {
         acceptor.join().unwrap();
 
         let after = write(&node, 3, &key);
-        assert!(before < concurrent && concurrent < after, "{before}, {concurrent}, {after}");
+        assert!(before < concurrent, "the version fell from {before} to {concurrent}");
+        assert!(concurrent < after, "the version fell from {concurrent} to {after}");
         assert!(after.timestamp.micros() >= AHEAD_US, "the lead is lost: {after}");
     });
 }

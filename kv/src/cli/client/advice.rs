@@ -3,7 +3,7 @@
 //! An error reply has a code and a cause, and after a semicolon the outcome and advice. For some codes, a node advises commands
 //! that only a Redis client can send. The code determines the outcome, so that part can be replaced whatever its wording.
 
-/// What the failed command was to do.
+/// The kind of operation that has failed.
 #[derive(Clone, Copy, Debug)]
 pub enum Attempt {
     Get,

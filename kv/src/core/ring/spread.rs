@@ -46,7 +46,7 @@ impl Ring {
             return self;
         }
 
-        // The id covers the tokens themselves, so it also tells apart any later way to deal them.
+        // The id covers the tokens themselves, so it also distinguishes any later way to deal them.
         let mut identity = Xxh3::new();
         identity.update(format!("{}/tokens/", self.cluster()).as_bytes());
         for token in members.values().flat_map(|member| &member.tokens) {

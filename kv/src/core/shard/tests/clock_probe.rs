@@ -252,7 +252,7 @@ fn clocks_that_were_years_behind_leave_a_lead_of_at_most_a_day() {
     assert_eq!(restarted.lead(effects), Micros(24 * HOUR_US));
 }
 
-/// The clock that is behind wins the tie, as when it has stood still while the cluster was down.
+/// The clock that is behind wins the tie, such as one that stopped during the cluster's downtime.
 #[test]
 fn winner_of_a_tie_writes_only_values_without_an_expiry_time() {
     let mut shard = guarded_shard(1, &ring(3, 3), Timestamp(0));
