@@ -199,7 +199,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Members that are down block membership changes.
+          summary: Members that are down, or a joiner's clock, block membership changes.
           description: "`orrery ring` names them, and the command that resolves it."
 
       # Only clusters that use zones have the metric.

@@ -337,7 +337,7 @@ fn ring_metrics(server: &Server, metrics: &mut Metrics) {
         ("orrery_ring_change_in_progress", "1 during a membership change.", ring.is_joint().into()),
         (
             "orrery_ring_change_blocked",
-            "1 if members that are down block membership changes.",
+            "1 if members that are down, or a joiner's clock, block membership changes.",
             blocker(server, &ring).is_some().into(),
         ),
         ("orrery_ring_change_slots", "Slot transfers of the change.", progress.slots_total),

@@ -1,21 +1,24 @@
-//! Blockers: why membership changes cannot finish while some members are down, and the command that resolves it.
+//! Blockers: why membership changes cannot finish, and the command that resolves it.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::core::{
-    ring::{Change, MemberState, Ring},
-    types::NodeId,
+use crate::{
+    core::{
+        ring::{Change, MemberState, Ring},
+        types::NodeId,
+    },
+    server::cluster::clock_skew::ClockOffsets,
 };
 
 /// A condition that blocks membership changes.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Blocker {
     cause: Cause,
-    /// The down members that cause it.
+    /// The members that cause it.
     members: BTreeSet<NodeId>,
-    /// The command that resolves it if they do not return.
+    /// The command that resolves it if they do not recover.
     command: String,
 }
 
@@ -30,6 +33,8 @@ enum Cause {
     MemberDown,
     /// The change in progress waits for joiners that are down, and for no other member.
     JoinerDown,
+    /// The change in progress waits for joiners whose clocks disagree with the members'.
+    JoinerClock,
 }
 
 impl Blocker {
@@ -68,6 +73,19 @@ impl Blocker {
         Some(Self { cause, members, command })
     }
 
+    /// Finds the joiners that cannot finish joining because of their clocks.
+    pub fn of_clocks(ring: &Ring, clocks: &ClockOffsets) -> Option<Self> {
+        let is_skewed = |id: &NodeId| {
+            clocks.ahead_us.get(id).is_some_and(|ahead| ahead.unsigned_abs() > clocks.max_skew.0)
+        };
+        let joiners = ring.states().iter().filter(|(_, state)| *state == MemberState::Joining);
+        let members: BTreeSet<NodeId> = joiners.map(|(id, _)| id).filter(is_skewed).collect();
+        if members.is_empty() {
+            return None;
+        }
+        Some(Self { cause: Cause::JoinerClock, members, command: "orrery cancel".into() })
+    }
+
     /// Returns the `blocked` field of RING.
     pub fn to_json(&self) -> Value {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
@@ -77,24 +95,28 @@ impl Blocker {
 
     /// Explains the blocker and its remedy to an operator.
     fn message(&self) -> String {
-        let down = names(&self.members);
+        let members = names(&self.members);
         let command = &self.command;
         match self.cause {
             Cause::NoMajority => format!(
-                "no membership change can be decided without a majority of the members. Down: {down}. Restart them, or, if \
+                "no membership change can be decided without a majority of the members. Down: {members}. Restart them, or, if \
                  they are permanently lost, run {command} on one member only; data that only they held is lost"
             ),
             Cause::OwnersDown => format!(
                 "most replicas of some slots are down, so these slots have no quorum and cannot move to other members. Down: \
-                 {down}. Restart them, or, if they are permanently lost, run {command} on one member only; data that only \
+                 {members}. Restart them, or, if they are permanently lost, run {command} on one member only; data that only \
                  they held is lost"
             ),
             Cause::MemberDown => format!(
-                "the change in progress is waiting for members that are down: {down}. Restart them, or, if they are \
+                "the change in progress is waiting for members that are down: {members}. Restart them, or, if they are \
                  permanently lost, run {command}"
             ),
             Cause::JoinerDown => format!(
-                "{down} went down while joining; the members drop it within seconds, or immediately if you run {command}"
+                "{members} went down while joining; the members drop it within seconds, or immediately if you run {command}"
+            ),
+            Cause::JoinerClock => format!(
+                "the join is waiting for the clock of {members}, which is too far from the members'. Correct it, or run \
+                 {command}"
             ),
         }
     }
@@ -108,7 +130,7 @@ fn names(members: &BTreeSet<NodeId>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::ring::Joiner;
+    use crate::core::{ring::Joiner, time::Micros};
 
     fn ring(members: u32, changes: &[Change]) -> Ring {
         let addresses: Vec<String> = (1..=members).map(|n| format!("node{n}:1")).collect();
@@ -134,6 +156,21 @@ mod tests {
             let command = "orrery evict n3 n4 n5 --accept-loss".into();
             assert_eq!(find(&ring, &[3, 4, 5]), Some((Cause::NoMajority, command)));
         }
+    }
+
+    #[test]
+    fn skewed_clock_blocks_only_the_join_of_its_node() {
+        let join = ring(3, &[Change::Join(Joiner::new("joiner:1", 7))]);
+        let blocking = |node, ahead_us| {
+            let ahead_us = [(NodeId(node), ahead_us)].into();
+            let clocks = ClockOffsets { ahead_us, max_skew: Micros(500) };
+            Blocker::of_clocks(&join, &clocks).map(|blocker| names(&blocker.members))
+        };
+
+        assert_eq!(blocking(4, 501), Some("n4".into()));
+        assert_eq!(blocking(4, -501), Some("n4".into()));
+        assert_eq!(blocking(4, 500), None);
+        assert_eq!(blocking(3, 501), None);
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::{
 /// Returns the blocker of membership changes, as this node sees it.
 pub(in crate::server) fn blocker(server: &Server, ring: &Ring) -> Option<Blocker> {
     Blocker::find(ring, &capacity::down_members(server))
+        .or_else(|| Blocker::of_clocks(ring, &clock_skew::measured(&server.node)))
 }
 
 /// Describes the members of a ring.
