@@ -165,13 +165,17 @@ impl Rule {
 /// The event of a run in which a write settles one that has timed out, after the clocks were corrected.
 pub(crate) const SETTLED_WITH_LEAD_EVENT: &str = "clocks: a write settled a timeout";
 
+/// The event of a run in which a member accepts a write, although its records and registers together exceed its limit.
+pub(crate) const RENEWED_EVENT: &str = "memory: registers gave way to a write";
+
 /// The coverage assertions for runs with wrong and corrected clocks.
-const CLOCK_EVENTS: [&str; 6] = [
+const CLOCK_EVENTS: [&str; 7] = [
     "clocks: a shard gained a lead",
     "clocks: early expiry was compared",
     "clocks: a restart kept the lead",
     "clocks: a join waited for a correct clock",
     "clocks: the median was no majority",
+    "clocks: the winner of a tie rejected a TTL",
     SETTLED_WITH_LEAD_EVENT,
 ];
 
@@ -216,6 +220,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
 
     events.push(HEALTHY_LATENCY_EVENT.into());
     events.push("registers: results were released early".into());
+    events.push(RENEWED_EVENT.into());
     events.extend(CLOCK_EVENTS.map(String::from));
 
     let counters = timeout_counters().map(|name| CoverageAssertion::new(Topic::Note, name));

@@ -4,7 +4,7 @@
 //! value must be readable while no clock has passed its expiry time, and must be gone once the coordinator's has.
 //!
 //! A value that a replica has expired stays expired, even if the clocks are then set back. So no replica may expire it before
-//! most of the clocks agree.
+//! most of the clocks agree, and no coordinator may take an expiry time from a clock that is behind them.
 //!
 //! The other properties compare versions, so they treat an expired value as the value that was written.
 
@@ -114,6 +114,7 @@ impl Deadlines {
         if let (Action::PutFor(_, _, ms, _), Answer::Written(version)) = (&op.action, answer) {
             Rule::Expiry.checked(OperationKind::ExpiringPut);
             self.check_written(context, op, *version, *ms)?;
+            self.check_full_ttl(context, op, *version, *ms)?;
             return Ok(false);
         }
 
@@ -245,6 +246,36 @@ impl Deadlines {
         let message = format!(
             "wrong expiry: {} was written with a TTL of {ms} ms, but has {found}",
             format_version(version)
+        );
+        Err(Violation::new(P17, message).about(key))
+    }
+
+    /// Checks that an acknowledged value gets its TTL of `ms` milliseconds in true time, and not only by its coordinator's clock.
+    fn check_full_ttl(
+        &self,
+        context: &StepContext<'_, Store>,
+        op: &Done,
+        version: Version,
+        ms: u64,
+    ) -> Result<(), Violation> {
+        let key = op.action.key();
+        let Some(&expiry) = self.expiry_of(key, version) else { return Ok(()) };
+        let Micros(drift_us) = context.setup.config.max_clock_drift;
+        if drift_us == 0 {
+            return Ok(());
+        }
+
+        // The majority may be off by the drift bound, and a clock that agrees with it by as much again.
+        let due_us = true_time(op.invoked_us).micros() + ms * 1_000;
+        let earliest = Timestamp::from_micros(due_us - 2 * drift_us - ROUNDING.0);
+        if !expiry.has_passed(earliest) {
+            return Ok(());
+        }
+        let message = format!(
+            "short TTL: n{} acknowledged {} with a TTL of {ms} ms, but with the expiry time {} ms",
+            op.node,
+            format_version(version),
+            format_expiry(expiry)
         );
         Err(Violation::new(P17, message).about(key))
     }

@@ -1,7 +1,9 @@
 //! Several clocks share one error while the cluster holds values with a TTL: those of a minority, of a zone, or of joiners.
 //!
 //! A node with a wrong clock may hear mostly from its like, as it does if they are close to it. So most seeds let those
-//! nodes reach only enough others to make a majority. A value that is repeated in a `pick` is more likely.
+//! nodes reach only enough others to make a majority. In the other seeds, a joiner with the same error would complete it.
+//!
+//! A value that is repeated in a `pick` is more likely.
 
 use harness::{
     Random,
@@ -21,8 +23,15 @@ use crate::{
 };
 
 const HOUR_MS: i64 = 3_600_000;
-/// The errors. Clocks that are behind can expire nothing, but must not keep the others from serving.
-const ERRORS_MS: [i64; 4] = [HOUR_MS, HOUR_MS, 60_000, -HOUR_MS];
+const ERRORS: [ClockError; 5] = [
+    ClockError { by_ms: HOUR_MS, at_ms: ERROR_AT_MS },
+    ClockError { by_ms: HOUR_MS, at_ms: ERROR_AT_MS },
+    ClockError { by_ms: 60_000, at_ms: ERROR_AT_MS },
+    // Clocks that are behind can expire nothing, but must not keep the others from serving.
+    ClockError { by_ms: -HOUR_MS, at_ms: ERROR_AT_MS },
+    // No journal exposes a clock that is behind from the start, so it wins a tie. Its expiry times would have passed already.
+    ClockError { by_ms: -HOUR_MS, at_ms: 0 },
+];
 /// The TTL of the values. It outlasts the run, and every error that is ahead exceeds it.
 const TTL_MS: u64 = 50_000;
 /// Enough keys for most members of the largest cluster to hold one.
@@ -33,10 +42,17 @@ const SLOTS: u16 = 256;
 /// By this time the nodes have measured each other's clocks, and a new cluster has its zones.
 const WRITES_AT_MS: u64 = 500;
 const ERROR_AT_MS: u64 = 1_000;
-/// The duration of the error. A node measures the other clocks again within a second.
-const ERROR_DURATION_MS: u64 = 2_500;
+/// The end of the error. A node measures the other clocks again within a second.
+const CORRECTED_AT_MS: u64 = 3_500;
 /// The time over which the requests of one group are spread.
 const GROUP_MS: u64 = 200;
+
+/// The error of the wrong clocks, and the time at which it begins.
+#[derive(Clone, Copy)]
+struct ClockError {
+    by_ms: i64,
+    at_ms: u64,
+}
 
 /// The nodes whose clocks are wrong.
 #[derive(Clone, Copy, PartialEq)]
@@ -45,7 +61,7 @@ enum Victims {
     Minority,
     /// One zone of three.
     Zone,
-    /// More joiners than the cluster has members.
+    /// Such a minority, and more joiners than the cluster has members.
     Joiners,
 }
 
@@ -54,19 +70,23 @@ pub(super) fn scenario(seed: u64) -> TunedScenario {
     let random = &mut Random::new(seed, "wrong clocks");
     let victims = pick(&[Victims::Minority, Victims::Zone, Victims::Joiners], random);
     let mut scenario = quiet_cluster(seed, victims, random);
+    let nodes = scenario.cluster.nodes;
+    let error = pick(&ERRORS, random);
 
-    let wrong = match victims {
-        Victims::Minority => draw_minority(scenario.cluster.nodes, random),
+    let mut wrong = match victims {
+        Victims::Minority | Victims::Joiners => draw_minority(nodes, random),
         Victims::Zone => add_zones(&mut scenario, random),
-        Victims::Joiners => add_joiners(&mut scenario),
     };
-    let by_us = pick(&ERRORS_MS, random) * 1_000;
-    for node in &wrong {
-        add_fault(&mut scenario, FaultKind::ClockJump(*node, by_us));
+    if victims == Victims::Joiners {
+        wrong.extend(add_joiners(&mut scenario, nodes + 1));
+    } else if random.random_bool(0.7) {
+        let side = smallest_majority_with(&wrong, nodes);
+        add_fault(&mut scenario, error, FaultKind::Partition(side));
+    } else {
+        wrong.extend(add_joiners(&mut scenario, 1));
     }
-    if victims != Victims::Joiners && random.random_bool(0.7) {
-        let side = smallest_majority_with(&wrong, scenario.cluster.nodes);
-        add_fault(&mut scenario, FaultKind::Partition(side));
+    for node in &wrong {
+        add_fault(&mut scenario, error, FaultKind::ClockJump(*node, error.by_ms * 1_000));
     }
 
     add_requests(&mut scenario, &wrong, random);
@@ -109,9 +129,9 @@ fn add_zones(scenario: &mut TunedScenario, random: &mut Random) -> Vec<u32> {
 }
 
 /// Lets nodes join once their clocks are wrong, and returns them.
-fn add_joiners(scenario: &mut TunedScenario) -> Vec<u32> {
+fn add_joiners(scenario: &mut TunedScenario, count: u32) -> Vec<u32> {
     let nodes = scenario.cluster.nodes;
-    let joiners = Vec::from_iter(nodes + 1..=2 * nodes + 1);
+    let joiners = Vec::from_iter(nodes + 1..=nodes + count);
 
     let join = ChangeAsked { at_ms: ERROR_AT_MS + 1, kind: ChangeKind::Join };
     scenario.changes = vec![join; joiners.len()];
@@ -123,14 +143,14 @@ fn smallest_majority_with(wrong: &[u32], nodes: u32) -> Vec<u32> {
     wrong.iter().copied().chain(correct).take(nodes as usize / 2 + 1).collect()
 }
 
-fn add_fault(scenario: &mut TunedScenario, kind: FaultKind) {
-    scenario.faults.push(Fault { at_ms: ERROR_AT_MS, for_ms: ERROR_DURATION_MS, kind });
+/// Adds a fault that lasts as long as the error.
+fn add_fault(scenario: &mut TunedScenario, ClockError { at_ms, .. }: ClockError, kind: FaultKind) {
+    scenario.faults.push(Fault { at_ms, for_ms: CORRECTED_AT_MS - at_ms, kind });
 }
 
-/// Writes the values before the error, writes through the wrong clocks during it, and reads the values after it.
+/// Writes the values early, writes through the wrong clocks late in the error, and reads the values after it.
 fn add_requests(scenario: &mut TunedScenario, wrong: &[u32], random: &mut Random) {
     let members = Vec::from_iter(1..=scenario.cluster.nodes);
-    let corrected_at_ms = ERROR_AT_MS + ERROR_DURATION_MS;
     let mut request = |nodes: &[u32], at_ms: u64, action| {
         let client = unused_client(&scenario.operations);
         let after_us = at_ms * 1_000 + random.random_range(0..GROUP_MS * 1_000);
@@ -142,12 +162,18 @@ fn add_requests(scenario: &mut TunedScenario, wrong: &[u32], random: &mut Random
         let put = Action::PutFor(key.clone(), format!("value {number}"), TTL_MS, Level::Quorum);
         request(&members, WRITES_AT_MS, put);
 
-        let put = Action::Put(format!("plain {number}"), format!("write {number}"), Level::One);
-        request(wrong, corrected_at_ms - 2 * GROUP_MS, put);
+        let late_key = format!("late {number}");
+        let late_value = format!("write {number}");
+        let put = if number % 2 == 0 {
+            Action::Put(late_key, late_value, Level::One)
+        } else {
+            Action::PutFor(late_key, late_value, TTL_MS, Level::One)
+        };
+        request(wrong, CORRECTED_AT_MS - 2 * GROUP_MS, put);
 
-        request(&members, corrected_at_ms + GROUP_MS, Action::Get(key, Level::Quorum));
+        request(&members, CORRECTED_AT_MS + GROUP_MS, Action::Get(key, Level::Quorum));
     }
-    scenario.heal_at_ms = corrected_at_ms + 3 * GROUP_MS;
+    scenario.heal_at_ms = CORRECTED_AT_MS + 3 * GROUP_MS;
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! A member's clock jumps an hour ahead, so that it rejects all writes.
 //!
-//! Invariant: the member stops answering PONG, and no node's slot table sends clients to it.
+//! Invariant: the member stops answering PONG, no node's slot table sends clients to it, and it holds up a rolling restart.
 
 use harness::Violation;
+use serde_json::Value;
 
 use super::expect;
 use crate::servers::{
     Run,
-    checks::Complaint,
+    checks::{Complaint, require},
     cluster::{client_address, machine},
 };
 
@@ -18,10 +19,21 @@ impl Run<'_> {
         self.recorder.narrate("fault", format!("the clock of n{node} jumps an hour ahead"));
         self.network.move_clock(machine(node), HOUR_US);
         expect(async || self.check_no_route(node).await).await?;
+        expect(async || self.check_not_ready(node).await).await?;
 
         self.recorder.narrate("fault", format!("the clock of n{node} is corrected"));
         self.network.move_clock(machine(node), -HOUR_US);
         self.await_full_mesh().await
+    }
+
+    /// Checks the field for which `orrery ring --wait` waits. A rolling restart that went on could give the error a majority.
+    async fn check_not_ready(&self, node: u32) -> Result<(), Complaint> {
+        let ring: Value =
+            serde_json::from_str(&self.text(node, &["RING"]).await).unwrap_or_default();
+        let ready = &ring["ready"];
+        require(*ready == false, || {
+            format!("n{node} rejects all writes, but RING has ready: {ready}")
+        })
     }
 
     /// Checks that no reply would still send clients to the skewed node.

@@ -1,19 +1,22 @@
 //! A member restarts with a small memory limit, and another node coordinates writes until it is full.
 //!
 //! Invariant: writes get OOM before the dataset is far above the limit, also a single large one. A rejected write leaves no value,
-//! and reads and deletes still work and make room.
+//! and reads and deletes still work and make room. Commands that only renew TTLs do not fill the member.
 
 use std::time::Duration;
 
-use harness::Violation;
+use harness::{Violation, low_level::tally::Topic};
 use kv::server::Options;
 use madsim::time::sleep;
 
 use super::{REACTION_TIMEOUT, expect, numeric_field, process::DrillProcess, violated};
-use crate::servers::{
-    Run,
-    client::{NOT_APPLIED_CODES, reply_parser::Reply},
-    oracle::errors::code,
+use crate::{
+    checklist::RENEWED_EVENT,
+    servers::{
+        Run,
+        client::{NOT_APPLIED_CODES, reply_parser::Reply},
+        oracle::errors::code,
+    },
 };
 
 /// The member's limit is this many bytes above its dataset.
@@ -24,8 +27,21 @@ const OVERSHOOT: u64 = 16 * 1024;
 const MAX_WRITES: u32 = 2_000;
 /// The writes between two requests for the size of the dataset.
 const WRITES_PER_POLL: u32 = 16;
+/// The part of the headroom that is left while TTLs are renewed. It exceeds the writes between two polls.
+const RENEWAL_HEADROOM: u64 = 5 * 1024;
+/// More than the writes that may still be on their way to the member when it reports its size.
+const WRITE_MARGIN: u64 = 1024;
 /// The time within which a member reports its memory to a connected peer.
 const STATUS_DELAY: Duration = Duration::from_secs(1);
+
+/// The bytes that a node counts against its limit.
+#[derive(Clone, Copy)]
+struct Usage {
+    /// Records and hints.
+    data: u64,
+    /// The registers may take the total above the limit.
+    registers: u64,
+}
 
 fn key(number: u32) -> String {
     format!("filler {number}")
@@ -33,7 +49,7 @@ fn key(number: u32) -> String {
 
 impl Run<'_> {
     pub(super) async fn fill_memory(&self, node: u32) -> Result<(), Violation> {
-        let limit = self.dataset(node).await? + HEADROOM;
+        let limit = self.usage(node).await?.data + HEADROOM;
         let mut options = Options::default();
         options.max_memory = Some(limit);
         let settings = self.cluster.take(node);
@@ -46,31 +62,75 @@ impl Run<'_> {
         let value = "v".repeat(200);
         self.expect_bulk_refused(via, &value).await?;
 
-        let rejected = self.write_until_oom(node, via, &value, limit).await?;
+        let written = self.write_most(node, via, &value, limit).await?;
+        self.renew_ttls(node, written, limit).await?;
+
+        let rejected = self.write_until_oom(node, via, (written, &value), limit).await?;
         self.recorder.narrate("fault", format!("n{via} rejects a write with OOM"));
         self.check_recovery(via, rejected).await
     }
 
-    /// Fills a node through another. Returns the number of the first rejected key.
-    async fn write_until_oom(
+    /// Uses up a node's headroom, except for a part. Returns the number of keys.
+    async fn write_most(
         &self,
         node: u32,
         via: u32,
         value: &str,
         limit: u64,
     ) -> Result<u32, Violation> {
+        let mut written = 0;
+        while written < MAX_WRITES && self.usage(node).await?.data + RENEWAL_HEADROOM < limit {
+            for number in written..written + WRITES_PER_POLL {
+                self.command(via, &["SET", &key(number), value]).await;
+            }
+            written += WRITES_PER_POLL;
+        }
+        Ok(written)
+    }
+
+    /// Checks that a node accepts a write while its registers hold copies of the first `count` values.
+    async fn renew_ttls(&self, node: u32, count: u32, limit: u64) -> Result<(), Violation> {
+        for number in 0..count {
+            self.command(node, &["EXPIRE", &key(number), "3600"]).await;
+        }
+
+        // Without commands neither part grows, and the node has counted both again after this delay.
+        let Usage { data, registers } = self.usage(node).await?;
+        sleep(STATUS_DELAY).await;
+        let reply = self.text(node, &["SET", &key(0), "v"]).await;
+
+        let has_capacity = data.max(registers) + WRITE_MARGIN < limit;
+        if has_capacity && reply.starts_with("OOM ") {
+            return Err(violated(format!(
+                "memory limit applied early: n{node} sent OOM with {data} bytes of data and {registers} in registers (limit {limit})"
+            )));
+        }
+        if has_capacity && data + registers > limit {
+            self.recorder.count(Topic::Event, RENEWED_EVENT);
+        }
+        Ok(())
+    }
+
+    /// Fills a node through another, from the key with the number `first`. Returns the number of the first rejected key.
+    async fn write_until_oom(
+        &self,
+        node: u32,
+        via: u32,
+        (first, value): (u32, &str),
+        limit: u64,
+    ) -> Result<u32, Violation> {
         let mut rejected = None;
-        for number in 0..MAX_WRITES {
+        for number in first..first + MAX_WRITES {
             if self.text(via, &["SET", &key(number), value]).await.starts_with("OOM ") {
                 rejected = Some(number);
                 break;
             }
-            if number % WRITES_PER_POLL == 0 && self.dataset(node).await? > limit + OVERSHOOT {
+            if number % WRITES_PER_POLL == 0 && self.usage(node).await?.data > limit + OVERSHOOT {
                 break;
             }
         }
 
-        let used = self.dataset(node).await?;
+        let used = self.usage(node).await?.data;
         match rejected {
             Some(number) if used <= limit + OVERSHOOT => Ok(number),
             _ => Err(violated(format!(
@@ -141,14 +201,14 @@ impl Run<'_> {
         .await
     }
 
-    /// Returns the size of a node's dataset in bytes, without the registers, which may take it above the limit.
-    async fn dataset(&self, node: u32) -> Result<u64, Violation> {
+    async fn usage(&self, node: u32) -> Result<Usage, Violation> {
         expect(async || {
             let info = self.text(node, &["INFO", "memory"]).await;
             let registers = numeric_field(&info, "used_memory_registers").unwrap_or(0);
             let dataset = numeric_field(&info, "used_memory_dataset");
-            let bytes = dataset.map(|bytes| bytes.saturating_sub(registers));
-            bytes.ok_or_else(|| format!("n{node} does not report used_memory_dataset"))
+            let usage =
+                dataset.map(|bytes| Usage { data: bytes.saturating_sub(registers), registers });
+            usage.ok_or_else(|| format!("n{node} does not report used_memory_dataset"))
         })
         .await
     }

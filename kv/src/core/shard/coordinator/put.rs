@@ -219,6 +219,9 @@ impl Shard {
         // The expiry time comes from this node's clock. If that is behind, the replicas would discard the value early.
         if version.is_ok() && value.is_some_and(|value| value.deadline().is_some()) {
             version = self.check_clock_for_expiry(env).and(version);
+            if version.is_err() {
+                probe!(crate::knobs::reach("clocks: the winner of a tie rejected a TTL"));
+            }
         }
 
         if let Err(error) = version {
