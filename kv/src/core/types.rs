@@ -257,9 +257,16 @@ pub struct Value(Bytes, Option<Deadline>);
 
 impl Key {
     /// Creates a key, or fails if `bytes` exceeds the limits.
+    #[inline]
     pub fn new(bytes: &[u8], limits: &Limits) -> Result<Self, LimitError> {
-        check("key", bytes, limits.key, MAX_KEY_BYTES)?;
+        Self::check(bytes, limits)?;
         Ok(Self::of(bytes.into()))
+    }
+
+    /// Checks that `bytes` may be a key.
+    #[inline]
+    pub(crate) fn check(bytes: &[u8], limits: &Limits) -> Result<(), LimitError> {
+        check("key", bytes, limits.key, MAX_KEY_BYTES)
     }
 
     fn of(bytes: Bytes) -> Self {
@@ -269,6 +276,7 @@ impl Key {
 
 impl Value {
     /// Creates a value, or fails if `bytes` exceeds the limits.
+    #[inline]
     pub fn new(bytes: &[u8], limits: &Limits) -> Result<Self, LimitError> {
         check("value", bytes, limits.value, MAX_VALUE_BYTES)?;
         Ok(Self::of(bytes.into()))

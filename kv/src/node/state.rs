@@ -219,8 +219,12 @@ impl<P: Ports> Node<P> {
 
     /// Returns the slot of a key and the index of its shard.
     pub fn locate(&self, key: &Key) -> (Slot, usize) {
-        let slot = crate::core::ring::slot_of(key.as_bytes(), self.ring_size);
+        let slot = self.slot_of(key.as_bytes());
         (slot, self.shard_of(slot))
+    }
+
+    pub(crate) fn slot_of(&self, key: &[u8]) -> Slot {
+        crate::core::ring::slot_of(key, self.ring_size)
     }
 
     /// Returns the lowest epoch among the shards.

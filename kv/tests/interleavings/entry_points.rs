@@ -212,8 +212,9 @@ fn increment(_: &Cluster) -> Option<Action> {
         let mut outbox = Outbox::default();
         cluster.increments.borrow_mut().insert(id.0);
         if cluster.settings.durability == Durability::InMemory {
-            let commands = vec![(node.locate(&counter().key).0, counter()); 2];
-            let reply = node.run_commands_in_memory(FIRST_ERA, &commands).pop();
+            let key = counter().key;
+            let keys = [(node.locate(&key).0, key.as_bytes()); 2];
+            let reply = node.increment_in_memory(FIRST_ERA, &keys).pop();
             outbox.replies.extend(reply.map(|reply| (id, reply)));
         }
         if outbox.is_empty() {

@@ -52,7 +52,29 @@ impl Snapshot {
 /// The version in a reply about a key without a record. It is below all others.
 pub const NO_VERSION: Version = Version { timestamp: Timestamp(0), node: NodeId(0) };
 
+/// A borrowed [`Command`].
+#[derive(Clone, Copy)]
+pub(crate) struct CommandRef<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) operations: &'a [Operation],
+    pub(crate) mode: Mode,
+}
+
 impl Command {
+    pub(crate) fn borrowed(&self) -> CommandRef<'_> {
+        CommandRef { key: self.key.as_bytes(), operations: &self.operations, mode: self.mode }
+    }
+
+    /// Returns the size of the key, plus the weight of the operations on a value of this length.
+    pub(super) fn weight(&self, value: usize) -> usize {
+        let limits = &Limits { value, ..Limits::MAX };
+        let operations =
+            self.operations.iter().map(|operation| size_of::<u64>() + operation.weight(limits));
+        self.key.as_bytes().len() + operations.sum::<usize>()
+    }
+}
+
+impl CommandRef<'_> {
     /// Returns whether the command may run on a record.
     pub(super) fn admits(&self, current: Option<&Record>) -> bool {
         !matches!(self.mode, Mode::Guarded(expected) if expected != Snapshot::of(current))
@@ -60,6 +82,7 @@ impl Command {
 
     /// Runs the command on a record that it admits, and whose value is live or absent. Returns the result, which gets
     /// the version `next`, if there is one to write; and the reply.
+    #[inline(always)]
     pub(super) fn run(
         &self,
         current: Option<Record>,
@@ -72,7 +95,7 @@ impl Command {
         // An equal value gets a new version too, because that is how a watching transaction detects the write.
         let mut value = before.clone();
         let mut has_write = false;
-        for operation in self.operations.iter() {
+        for operation in self.operations {
             // The caller meets any error when it applies the operation.
             has_write |= operation.write(&mut value, limits);
         }
@@ -90,14 +113,6 @@ impl Command {
         };
         (is_written.then_some(Record { version: next, value }), reply)
     }
-
-    /// Returns the size of the key, plus the weight of the operations on a value of this length.
-    pub(super) fn weight(&self, value: usize) -> usize {
-        let limits = &Limits { value, ..Limits::MAX };
-        let operations =
-            self.operations.iter().map(|operation| size_of::<u64>() + operation.weight(limits));
-        self.key.as_bytes().len() + operations.sum::<usize>()
-    }
 }
 
 #[cfg(test)]
@@ -111,7 +126,11 @@ mod tests {
         let record = |text| Record { version: NO_VERSION, value: Some(Value::trusted(text)) };
         let command =
             Command { key: Key::trusted("k"), operations: operations.into(), mode: Mode::Value };
-        command.run(value.map(record), NO_VERSION.next_step(), &Limits::default()).0.is_some()
+        command
+            .borrowed()
+            .run(value.map(record), NO_VERSION.next_step(), &Limits::default())
+            .0
+            .is_some()
     }
 
     fn set(condition: Condition) -> Operation {

@@ -213,14 +213,14 @@ impl Contents {
 
             // A guarded command whose key has changed writes nothing. Its reply is filled in below.
             let before = value_bytes(current.as_ref());
-            if !command.admits(current.as_ref()) {
+            if !command.borrowed().admits(current.as_ref()) {
                 size.add_conflict(before);
                 replies.push(None);
                 continue;
             }
 
             // The result goes into `pending`, where the next command on its key finds it.
-            let (result, reply) = command.run(current, next, &at.limits);
+            let (result, reply) = command.borrowed().run(current, next, &at.limits);
             size.add(command, before.max(value_bytes(result.as_ref())), &at.limits);
             if let Some(result) = result {
                 changed.insert(key.clone(), ());

@@ -1,15 +1,24 @@
 //! The direct path: a slot's only replica runs a command in one step of its shard, without a round.
 
 use super::{
-    command::Command,
+    command::{Command, CommandRef},
     state::{Registers, client_of},
 };
 use crate::core::{
     env::{Env, Reply},
+    record::Record,
     shard::Shard,
     time::Micros,
     types::{RequestId, Slot},
 };
+
+/// The outcome of a command on the direct path.
+pub(crate) struct DirectOutcome {
+    pub(crate) reply: Reply,
+    /// The record that the command has written, if any.
+    #[allow(dead_code, reason = "only the server reads it")]
+    pub(crate) result: Option<Record>,
+}
 
 impl Registers {
     /// Returns whether this node is the only replica of a slot, and no command or result of that slot is outstanding.
@@ -37,13 +46,14 @@ impl Registers {
 
     /// Runs a command of a slot for which [`Registers::is_direct`] holds. Returns `None` if nothing was applied, and
     /// the command needs a round.
+    #[inline(always)]
     pub(crate) fn run_direct(
         &self,
         shard: &mut Shard,
         slot: Slot,
-        command: &Command,
+        command: CommandRef<'_>,
         env: &mut impl Env,
-    ) -> Option<Reply> {
+    ) -> Option<DirectOutcome> {
         if shard.epoch() != self.ring.epoch() || shard.check_clock_for_expiry(env).is_err() {
             return None;
         }
@@ -51,19 +61,19 @@ impl Registers {
         // This replica is the only majority, so its record is current. The read and the write happen in one step, and
         // nothing can come between them.
         let at = self.circumstances(env.now(), shard.lead(env), shard.horizon(slot));
-        let current = shard.record_in(slot, &command.key).map(|record| record.at(at.now));
+        let current = shard.record_in(slot, command.key).map(|record| record.at(at.now));
         if current.as_ref().is_some_and(|record| !at.may_follow(record.version, at.now)) {
             return None;
         }
         if !command.admits(current.as_ref()) {
-            return Some(Reply::Found(current));
+            return Some(DirectOutcome { reply: Reply::Found(current), result: None });
         }
 
         let next = at.version_after(current.as_ref());
         let (result, reply) = command.run(current, next, &at.limits);
-        if let Some(result) = result {
-            shard.merge(slot, &command.key, &result, env);
+        if let Some(result) = &result {
+            shard.merge(slot, command.key, result, env);
         }
-        Some(reply)
+        Some(DirectOutcome { reply, result })
     }
 }

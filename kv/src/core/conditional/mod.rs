@@ -35,7 +35,7 @@ mod tests;
 mod transfer;
 mod turns;
 
-pub(crate) use self::latency::LatencyMessage;
+pub(crate) use self::{command::CommandRef, direct::DirectOutcome, latency::LatencyMessage};
 pub use self::{
     command::{Command, Mode, NO_VERSION, Snapshot},
     contents::Contents,

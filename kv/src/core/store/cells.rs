@@ -4,15 +4,18 @@
 //! class are contiguous in chunks and never leave a hole, because the last cell moves into the position of a removed
 //! one. Memory use thus follows the current records regardless of churn, and no operation copies more than one cell.
 
+use std::ops::Range;
+
 use crate::core::{
     record::{RecordRef, Version},
     time::{Deadline, Timestamp},
     types::NodeId,
 };
 
-/// The size of a cache line in bytes, and the maximum number of a cell's lines to prefetch.
+/// The size of a cache line in bytes.
 const CACHE_LINE: usize = 64;
-const MAX_PREFETCH_LINES: usize = 4;
+/// The longest part of a cell to prefetch, in cache lines.
+pub(super) const MAX_PREFETCH_LINES: usize = 3;
 /// The maximum size of a chunk, in bytes.
 const MAX_CHUNK_BYTES: usize = 64 * 1024;
 /// Up to this many bytes, size classes are multiples of four. Beyond it, there are eight classes per doubling.
@@ -74,11 +77,28 @@ fn class_bytes(size: usize) -> usize {
 }
 
 /// The cells of one size class.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct SizeClass {
     /// All chunks are full except the last, which is not empty.
     chunks: Vec<Vec<u8>>,
     cells: usize,
+    /// The size of a cell and the [`chunk_shift`], which every lookup needs. Not valid for the large class.
+    cell_bytes: usize,
+    shift: u32,
+}
+
+impl SizeClass {
+    fn new(size: usize) -> Self {
+        let cell_bytes = class_bytes(size.min(LARGE_CLASS - 1));
+        Self { chunks: Vec::new(), cells: 0, cell_bytes, shift: chunk_shift(cell_bytes) }
+    }
+
+    /// Returns the index of a cell's chunk, and its range there.
+    #[inline(always)]
+    fn locate(&self, number: usize) -> (usize, Range<usize>) {
+        let at = (number & ((1 << self.shift) - 1)) * self.cell_bytes;
+        (number >> self.shift, at..at + self.cell_bytes)
+    }
 }
 
 /// Returns the base-2 logarithm of the number of cells per chunk.
@@ -125,25 +145,15 @@ impl Cells {
         decode(self.bytes(cell_id))
     }
 
-    /// Prefetches a cell's first cache lines by reading a byte of each. Returns their XOR.
+    /// Returns the encoded record in a cell, without reading it.
     #[inline(always)]
-    pub(super) fn touch(&self, cell_id: CellId) -> u32 {
-        let bytes = self.bytes(cell_id);
-        // Cells are not aligned, so the last byte may have a line of its own.
-        let offsets = (0..MAX_PREFETCH_LINES).map(|line| (line * CACHE_LINE).min(bytes.len() - 1));
-        offsets.fold(0, |all, at| all ^ u32::from(bytes[at]))
-    }
-
-    #[inline(always)]
-    fn bytes(&self, cell_id: CellId) -> &[u8] {
+    pub(super) fn bytes(&self, cell_id: CellId) -> &[u8] {
+        let class = &self.classes[cell_id.size()];
         if cell_id.size() == LARGE_CLASS {
-            return &self.classes[LARGE_CLASS].chunks[cell_id.number()];
+            return &class.chunks[cell_id.number()];
         }
-        let bytes = class_bytes(cell_id.size());
-        let shift = chunk_shift(bytes);
-        let chunk = &self.classes[cell_id.size()].chunks[cell_id.number() >> shift];
-        let at = (cell_id.number() & ((1 << shift) - 1)) * bytes;
-        &chunk[at..at + bytes]
+        let (chunk, range) = class.locate(cell_id.number());
+        &class.chunks[chunk][range]
     }
 
     /// Returns the record in a cell, if it has this key.
@@ -187,9 +197,7 @@ impl Cells {
     }
 
     fn ensure_class(&mut self, size: usize) {
-        if self.classes.len() <= size {
-            self.classes.resize_with(size + 1, SizeClass::default);
-        }
+        self.classes.extend((self.classes.len()..=size).map(SizeClass::new));
     }
 
     /// Overwrites an older record of the same key in place, if the size class is the same. Returns whether it did.
@@ -212,11 +220,9 @@ impl Cells {
     }
 
     fn bytes_mut(&mut self, cell_id: CellId) -> &mut [u8] {
-        let bytes = class_bytes(cell_id.size());
-        let shift = chunk_shift(bytes);
-        let chunk = &mut self.classes[cell_id.size()].chunks[cell_id.number() >> shift];
-        let at = (cell_id.number() & ((1 << shift) - 1)) * bytes;
-        &mut chunk[at..at + bytes]
+        let class = &mut self.classes[cell_id.size()];
+        let (chunk, range) = class.locate(cell_id.number());
+        &mut class.chunks[chunk][range]
     }
 
     /// Removes a record. If another cell moved into its position, returns that cell's former id.
@@ -265,9 +271,18 @@ impl Cells {
     }
 }
 
+/// Prefetches the start of a cell, as long as `LINES` cache lines, by reading a byte of each line. Returns their XOR.
+#[inline(always)]
+pub(super) fn touch<const LINES: usize>(cell: &[u8]) -> u32 {
+    // Cells are not aligned, so the last byte may have a line of its own.
+    let last = cell.len().min(LINES * CACHE_LINE) - 1;
+    let offsets = (0..=LINES).map(|line| (line * CACHE_LINE).min(last));
+    offsets.fold(0, |all, at| all ^ u32::from(cell[at]))
+}
+
 /// Decodes a cell. The timestamp is followed by three varints: the node, the key length, and the value length plus one
 /// (zero for a tombstone). Then come the expiry time, if any, the key and the value.
-#[inline]
+#[inline(always)]
 fn decode(bytes: &[u8]) -> RecordRef<'_> {
     let (timestamp, mut rest) = bytes.split_first_chunk().expect("a cell has a header");
     let node = NodeId(number(&mut rest));
@@ -286,7 +301,7 @@ struct Header {
 }
 
 impl Header {
-    #[inline]
+    #[inline(always)]
     fn of(record: &RecordRef<'_>) -> Self {
         let mut header = Self { bytes: [0; 8 + 3 * 5 + EXPIRY_BYTES], length: 8 };
         header.bytes[..8].copy_from_slice(&record.version.timestamp.0.to_le_bytes());

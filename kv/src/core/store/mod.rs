@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::budget::PageBudget;
 use self::{
-    cells::{CellId, Cells},
+    cells::{CellId, Cells, MAX_PREFETCH_LINES, touch},
     expiry_index::ExpiryIndex,
     hash_index::HashIndex,
     leaf::{Counts, Leaf, Leaves, SlotState},
@@ -100,6 +100,7 @@ impl Store {
     }
 
     /// Returns a key's record, given its slot.
+    #[inline]
     pub fn get_in(&self, slot: Slot, key: &[u8]) -> Option<Record> {
         self.find(slot, key).map(|cell| cell.record())
     }
@@ -125,7 +126,7 @@ impl Store {
     /// Returns, for each key and version, whether the store holds exactly that version.
     pub fn holds(&self, records: &[(&[u8], Version)]) -> Vec<bool> {
         let slots: Vec<Slot> = records.iter().map(|(key, _)| slot_of(key, self.size)).collect();
-        self.prefetch(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
+        self.prefetch_versions(slots.iter().copied().zip(records.iter().map(|(key, _)| *key)));
         let is_held = |(slot, (key, version)): (&Slot, &(&[u8], Version))| {
             self.find(*slot, key).is_some_and(|cell| cell.version == *version)
         };
@@ -136,7 +137,20 @@ impl Store {
     ///
     /// Lookups are dominated by cache misses. Loads that do not depend on each other let the processor overlap many
     /// misses, instead of waiting for each in turn.
-    pub fn prefetch<'a>(&self, mut keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        self.prefetch_cells::<MAX_PREFETCH_LINES>(keys);
+    }
+
+    /// Like [`Store::prefetch`], for lookups that need no value.
+    pub(crate) fn prefetch_versions<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+        self.prefetch_cells::<1>(keys);
+    }
+
+    /// Prefetches the index entries of keys, and up to `LINES` cache lines of each of their cells.
+    fn prefetch_cells<'a, const LINES: usize>(
+        &self,
+        mut keys: impl Iterator<Item = (Slot, &'a [u8])>,
+    ) {
         let mut sink = 0;
         loop {
             let mut states = [None; PREFETCH_BATCH];
@@ -153,8 +167,8 @@ impl Store {
             for (cell_id, (leaf, key)) in cell_ids.iter_mut().zip(leaves) {
                 *cell_id = leaf.find(self.fingerprint(key), Some).map(|(_, cell_id)| cell_id);
             }
-            let cells = cell_ids.iter().flatten();
-            sink ^= cells.fold(0, |all, cell_id| all ^ self.cells.touch(*cell_id));
+            let cells = cell_ids.map(|cell_id| cell_id.map(|cell_id| self.cells.bytes(cell_id)));
+            sink ^= cells.iter().flatten().fold(0, |all, cell| all ^ touch::<LINES>(cell));
             if count < PREFETCH_BATCH {
                 break;
             }
@@ -361,7 +375,8 @@ impl Store {
         limit: usize,
     ) -> (Vec<RecordRef<'_>>, bool) {
         // Prefetch all cells together, as in [`Store::prefetch`].
-        std::hint::black_box(leaf.cell_ids().fold(0, |all, at| all ^ self.cells.touch(at)));
+        let encoded = leaf.cell_ids().map(|cell_id| self.cells.bytes(cell_id));
+        std::hint::black_box(encoded.fold(0, |all, cell| all ^ touch::<MAX_PREFETCH_LINES>(cell)));
         let cells = leaf.cell_ids().map(|cell_id| self.cells.get(cell_id));
         let is_after = |cell: &RecordRef<'_>| after.is_none_or(|after| cell.key > after);
         let mut cells: Vec<RecordRef<'_>> = cells.filter(is_after).collect();

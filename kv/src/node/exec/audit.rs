@@ -5,7 +5,7 @@
 
 use crate::{
     core::{
-        conditional::{Command, Register},
+        conditional::{Operation, Register},
         detector::Detector,
         env::Reply,
         ring::Ring,
@@ -83,15 +83,20 @@ impl<P: Ports> Node<P> {
         self.registers.lock().machine.register(slot).cloned()
     }
 
-    /// Runs commands on the fast path of a node without a journal. Returns the replies of those that it executed.
-    pub fn run_commands_in_memory(&self, era: Era, commands: &[(Slot, Command)]) -> Vec<Reply> {
+    /// Increments keys on the fast path of a node without a journal. Returns the replies of the commands that it executed.
+    pub fn increment_in_memory(&self, era: Era, keys: &[(Slot, &[u8])]) -> Vec<Reply> {
         let mut outbox = Outbox::default();
         let mut replies = Vec::new();
-        self.run_direct_in_memory((era, commands), &mut outbox, |reply| {
-            replies.push(reply);
-            // Continue with the next command.
-            true
-        });
+        self.run_direct_in_memory(
+            (era, keys),
+            &[Operation::Increment(1)],
+            &mut outbox,
+            |outcome| {
+                replies.push(outcome.reply);
+                // Continue with the next command.
+                true
+            },
+        );
         self.flush(&mut outbox);
         replies
     }

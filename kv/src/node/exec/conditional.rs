@@ -21,8 +21,8 @@ use crate::{
     core::{
         compat::WITH_FLOW_CONTROL,
         conditional::{
-            Command, LatencyMessage, Register, RegisterEnv, RegisterInput, RegisterMessage,
-            Registers,
+            Command, CommandRef, DirectOutcome, LatencyMessage, Mode, Operation, Register,
+            RegisterEnv, RegisterInput, RegisterMessage, Registers,
         },
         env::{Clients as _, Clock, Counter, Event, Failure, Journal as _, Reply, Request},
         time::{ClockError, Micros, Timestamp},
@@ -189,10 +189,11 @@ impl<P: Ports> Node<P> {
             let name = ShardTag::from_index(index);
             self.step(name, times, &self.shards[index], outputs, |shard, env| {
                 if self.pauses.admits(era, shard.epoch())
-                    && let Some(reply) = registers.run_direct(shard, slot, command, env)
+                    && let Some(outcome) =
+                        registers.run_direct(shard, slot, command.borrowed(), env)
                 {
-                    registers.on_direct_reply((slot, *id), (command, &reply), uptime);
-                    env.reply(*id, reply);
+                    registers.on_direct_reply((slot, *id), (command, &outcome.reply), uptime);
+                    env.reply(*id, outcome.reply);
                 } else {
                     has_declined = true;
                 }
@@ -203,78 +204,76 @@ impl<P: Ports> Node<P> {
         });
     }
 
-    /// Runs commands in order, up to the first that needs a round or for which `on_reply` returns false. The node must have
-    /// no journal, because the replies do not pass the durability barrier. The caller must flush the outbox afterwards.
+    /// Runs the same operations on each key in order, up to the first key that needs a round or for which `on_outcome` returns false.
+    /// The node must have no journal, because the outcomes do not pass the durability barrier. The caller must flush the outbox
+    /// afterwards.
     #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn run_direct_in_memory(
         &self,
-        (era, commands): (Era, &[(Slot, Command)]),
+        (era, keys): (Era, &[(Slot, &[u8])]),
+        operations: &[Operation],
         outbox: &mut Outbox,
-        mut on_reply: impl FnMut(Reply) -> bool,
+        mut on_outcome: impl FnMut(DirectOutcome) -> bool,
     ) {
         let times = self.times();
         let mut outputs = StepOutputs::new(outbox);
         let guard = self.registers.lock();
         let registers = &guard.machine;
 
-        // Only the commands before the first that needs a round can run here.
-        let direct_count =
-            commands.iter().take_while(|(slot, _)| registers.is_direct(*slot)).count();
-        let commands = &commands[..direct_count];
-        let shards: Vec<usize> = commands.iter().map(|(slot, _)| self.shard_of(*slot)).collect();
-        if commands.len() > 1 {
-            self.prefetch_commands(commands, &shards);
+        // Only the keys before the first that needs a round can run here.
+        let direct_count = keys.iter().take_while(|(slot, _)| registers.is_direct(*slot)).count();
+        let keys = &keys[..direct_count];
+        let shards: Vec<usize> = keys.iter().map(|(slot, _)| self.shard_of(*slot)).collect();
+        if keys.len() > 1 {
+            self.prefetch_keys(keys, &shards);
         }
 
-        // Consecutive commands of one shard share a step.
+        // Consecutive keys of one shard share a step.
         let mut has_stopped = false;
-        let mut remaining = commands;
+        let mut remaining = keys;
         for same_shard in shards.chunk_by(|left, right| left == right) {
-            let (step_commands, later) = remaining.split_at(same_shard.len());
+            let (step_keys, later) = remaining.split_at(same_shard.len());
             remaining = later;
 
             let index = same_shard[0];
             let name = ShardTag::from_index(index);
             self.step(name, times, &self.shards[index], &mut outputs, |shard, env| {
-                if has_stopped || !self.pauses.admits(era, shard.epoch()) {
+                if !self.pauses.admits(era, shard.epoch()) {
                     has_stopped = true;
                     return;
                 }
 
-                for (slot, command) in step_commands {
-                    let Some(reply) = registers.run_direct(shard, *slot, command, env) else {
-                        // The shard has declined the command, and no later one may overtake it.
-                        has_stopped = true;
-                        return;
-                    };
+                for &(slot, key) in step_keys {
+                    let command = CommandRef { key, operations, mode: Mode::Value };
+                    let outcome = registers.run_direct(shard, slot, command, env);
 
-                    let should_continue = on_reply(reply);
+                    // If the shard has declined the command, no later one may overtake it.
+                    let should_continue = outcome.is_some_and(&mut on_outcome);
                     if !should_continue {
                         has_stopped = true;
                         return;
                     }
                 }
             });
+            if has_stopped {
+                break;
+            }
         }
 
         drop(guard);
         self.submit(outputs);
     }
 
-    /// Prefetches the keys of commands, given the shard of each. Locks each shard once.
-    fn prefetch_commands(&self, commands: &[(Slot, Command)], shards: &[usize]) {
+    /// Prefetches the records of keys, given the shard of each. Locks each shard once.
+    fn prefetch_keys(&self, keys: &[(Slot, &[u8])], shards: &[usize]) {
         for (first, index) in shards.iter().enumerate() {
-            // A shard prefetches all its keys when its first command comes up.
+            // A shard prefetches all its keys when its first one comes up.
             if shards[..first].contains(index) {
                 continue;
             }
 
-            let of_this_shard = (first..commands.len()).filter(|&at| shards[at] == *index);
-            let keys = of_this_shard.map(|at| {
-                let (slot, command) = &commands[at];
-                (*slot, command.key.as_bytes())
-            });
-            self.shards[*index].lock().machine.prefetch_keys(keys);
+            let of_this_shard = (first..keys.len()).filter(|&at| shards[at] == *index);
+            self.shards[*index].lock().machine.prefetch_keys(of_this_shard.map(|at| keys[at]));
         }
     }
 

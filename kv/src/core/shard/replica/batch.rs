@@ -52,7 +52,13 @@ impl Shard {
             // A peer with another number of shards sends items for several of ours.
             items.extend(all.filter(|it| it.slot.0 % self.config.shards == self.config.shard));
         }
-        self.store.prefetch(items.iter().map(|it| (it.slot, it.item.key)));
+
+        let keys = items.iter().map(|received| (received.slot, received.item.key));
+        if items.iter().all(|received| matches!(received.item.request, ItemRequest::Read(_))) {
+            self.store.prefetch_versions(keys);
+        } else {
+            self.store.prefetch(keys);
+        }
 
         let mut fetched = Vec::new();
         for batch in items.chunk_by(|left, right| left.message == right.message) {

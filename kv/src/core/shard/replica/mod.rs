@@ -6,9 +6,9 @@ pub(super) mod tombstone_gc;
 
 use super::state::Shard;
 use crate::core::{
-    env::{Counter, Entry, Env},
+    env::{Counter, Env},
     message::{KeyAnswer, KeyRequest},
-    record::{Record, Version},
+    record::{Record, RecordRef, Version},
     time::Timestamp,
     types::{Key, NodeId, Slot},
 };
@@ -86,8 +86,8 @@ impl Shard {
     }
 
     /// Returns the record of a key of this slot, whether or not its value has expired.
-    pub(crate) fn record_in(&self, slot: Slot, key: &Key) -> Option<Record> {
-        self.store.get_in(slot, key.as_bytes())
+    pub(crate) fn record_in(&self, slot: Slot, key: &[u8]) -> Option<Record> {
+        self.store.get_in(slot, key)
     }
 
     /// Returns the horizon for a read response: the slot's GC horizon if there is no record, and zero otherwise.
@@ -105,15 +105,16 @@ impl Shard {
     pub(crate) fn merge(
         &mut self,
         slot: Slot,
-        key: &Key,
+        key: &(impl AsRef<[u8]> + ?Sized),
         record: &Record,
         env: &mut impl Env,
     ) -> bool {
         // The clock stays ahead of every stored version, so that a write coordinated here outranks them.
         self.clock.observe(record.version.timestamp, env);
-        let won = self.store.merge(slot, key.as_bytes(), record);
+        let record = RecordRef::of(key.as_ref(), record);
+        let won = self.store.merge_ref(slot, &record);
         if won {
-            env.persist(Entry::Record(key.clone(), record.clone()));
+            env.persist_record(&record);
             self.schedule_expiry(env);
         }
         won

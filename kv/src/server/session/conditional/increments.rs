@@ -4,14 +4,12 @@
 //! straight to the output. Whatever does not run here stays in the input for the *general path*, which
 //! handles every command.
 
-use std::sync::Arc;
-
 use crate::{
     core::{
-        conditional::{Command, Mode, Operation},
-        env::Reply,
+        conditional::{DirectOutcome, Operation},
         quorum::Level,
-        types::{Key, Limits, Value},
+        record::Record,
+        types::Key,
     },
     node::Ports as _,
     resp::codec::frame::Parser,
@@ -20,18 +18,6 @@ use crate::{
         stats::commands::{CommandLabel, Outcome},
     },
 };
-
-const INCREMENT: Operation = Operation::Increment(1);
-
-/// Returns the result of an increment, or `None` if it failed. The node replies with the value before the increment, so
-/// this applies it again.
-#[inline]
-fn incremented_value(reply: Reply, limits: &Limits) -> Option<Value> {
-    let Reply::Found(record) = reply else { return None };
-    let mut value = record.and_then(|record| record.value);
-    INCREMENT.apply(&mut value, limits).ok()?;
-    value
-}
 
 impl Session {
     /// Runs the increments at `offset` of the input, up to the first that needs the general path, and moves `offset` past
@@ -55,28 +41,26 @@ impl Session {
             return None;
         }
 
-        // Parse the batch, as commands with the slots of their keys.
-        let operations: Arc<[Operation]> = [INCREMENT].into();
-        let mut commands = Vec::with_capacity(MAX_BATCH);
+        // Parse the batch, as keys with their slots.
+        let mut keys = Vec::with_capacity(MAX_BATCH);
         // The input offset of each command, followed by the end of the last one.
         let mut offsets = [*offset; MAX_BATCH + 1];
         for index in 0..knob!(MAX_BATCH) {
             let start = offsets[index];
             let Some((key, size)) = parser.increment(&input[start..]) else { break };
-            let Ok(key) = Key::new(key, &handle.limits) else { break };
+            if Key::check(key, &handle.limits).is_err() {
+                break;
+            }
             offsets[index + 1] = start + size;
-
-            let (slot, _) = handle.server.node.locate(&key);
-            let command = Command { key, operations: operations.clone(), mode: Mode::Value };
-            commands.push((slot, command));
+            keys.push((handle.server.node.slot_of(key), key));
         }
 
         let output = &mut self.output;
         let mut completed: usize = 0;
-        // The node calls this with each reply in order, and stops the batch if it returns false. An increment that fails
+        // The node calls this with each outcome in order, and stops the batch if it returns false. An increment that fails
         // changes no value, so the general path can run it again and report the error.
-        let encode = |reply| {
-            let Some(sum) = incremented_value(reply, &handle.limits) else { return false };
+        let encode = |outcome: DirectOutcome| {
+            let Some(Record { value: Some(sum), .. }) = &outcome.result else { return false };
             // The sum is already decimal text, so it only needs the framing of a RESP integer.
             for part in [b":", sum.as_bytes(), b"\r\n"] {
                 output.extend_from_slice(part);
@@ -85,7 +69,13 @@ impl Session {
             true
         };
 
-        handle.server.node.run_direct_in_memory((handle.era, &commands), &mut self.outbox, encode);
+        let increment = &[Operation::Increment(1)];
+        handle.server.node.run_direct_in_memory(
+            (handle.era, &keys),
+            increment,
+            &mut self.outbox,
+            encode,
+        );
         if !self.outbox.is_empty() {
             self.flush();
         }
