@@ -1,6 +1,7 @@
 //! A rolling upgrade from each release, a rollback, and `orrery upgrade` where it is needed, while clients write.
 
 mod counters;
+mod founders;
 mod simulated;
 mod zones;
 
