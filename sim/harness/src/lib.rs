@@ -109,7 +109,10 @@ pub use self::node::service::{self, net};
 #[doc(inline)]
 pub use self::{
     check::{linearizability, spec::Spec, violation::Violation},
-    input::fault::FaultName,
+    input::{
+        date::{Date, DateError},
+        fault::FaultName,
+    },
     node::{
         Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs,
         link::{buggify, exit},

@@ -12,6 +12,7 @@ use crate::{
     explore::swarm,
     input::{
         clock::ClockSpec,
+        date::Date,
         fault::{Fault, FaultKind},
         fault_table::{ByDefault, FaultType, NodeKinds, Prerequisite},
         network::{Link, Network},
@@ -51,6 +52,8 @@ pub(crate) struct Settings {
     /// The optional faults that are on.
     pub(crate) enabled_faults: Vec<FaultType>,
     pub(crate) drift_ppm: u32,
+    /// The day on which the runs of programs start.
+    pub(crate) date: Option<Date>,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
     /// Whether all runs have the short timeout of streams, or none, if the test has chosen.
@@ -77,6 +80,7 @@ impl Default for Settings {
             disabled_faults: Vec::new(),
             enabled_faults: Vec::new(),
             drift_ppm: 0,
+            date: None,
             ordered_links: false,
             keepalive: true,
             short_stream_timeout: None,
@@ -196,7 +200,7 @@ impl Settings {
         }
     }
 
-    /// Draws the nodes and the disks of a seed.
+    /// Draws the nodes, the disks and the time of day of a seed.
     pub(super) fn cluster(&self, seed: u64, checks: &Checks) -> Cluster {
         let mut random = Random::new(seed, "cluster");
         let default_nodes = random.random_range(self.nodes.clone());
@@ -205,7 +209,10 @@ impl Settings {
         let roles = draw_sizes(seed, checks);
         let nodes =
             if roles.is_empty() { default_nodes } else { roles.iter().map(RoleSize::hosts).sum() };
-        Cluster { roles, ..Cluster::new(nodes, sync_us, self.client_timeout_us, checks) }
+        let mut cluster =
+            Cluster { roles, ..Cluster::new(nodes, sync_us, self.client_timeout_us, checks) };
+        cluster.start_on(self.date, seed);
+        cluster
     }
 
     /// Generates a seed's scenario, whose faults come at random times.

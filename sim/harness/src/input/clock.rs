@@ -4,8 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// True time at the start of a run, in microseconds since the Unix epoch. It is large enough for clocks that are years
-/// behind.
+/// True time at the start of a run without a date, in microseconds since the Unix epoch. It is large enough for clocks that
+/// are years behind.
 pub const START_US: u64 = 1_700_000_000_000_000;
 
 /// How a node's clocks differ from true time.
@@ -31,6 +31,8 @@ impl Default for ClockSpec {
 #[derive(Clone, Copy, Debug)]
 pub struct NodeClock {
     spec: ClockSpec,
+    /// True time at the start of the run, since the Unix epoch.
+    start_us: u64,
     jumped_us: i64,
     /// The drifted time of the last boot, from which uptime counts.
     booted: u64,
@@ -39,7 +41,11 @@ pub struct NodeClock {
 impl NodeClock {
     /// Creates the clocks of a node that boots at the start of the run.
     pub fn new(spec: ClockSpec) -> Self {
-        Self { spec, jumped_us: 0, booted: 0 }
+        Self::starting_at(START_US, spec)
+    }
+
+    pub(crate) fn starting_at(start_us: u64, spec: ClockSpec) -> Self {
+        Self { spec, start_us, jumped_us: 0, booted: 0 }
     }
 
     /// Resets the monotonic clock, as at a start or restart.
@@ -55,7 +61,8 @@ impl NodeClock {
     /// Returns the wall clock's reading at the time `at`, in microseconds since the Unix epoch.
     #[inline]
     pub fn wall_us(&self, at: u64) -> u64 {
-        let reading = signed(START_US + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
+        let reading =
+            signed(self.start_us + self.drifted(at)) + self.spec.offset_us + self.jumped_us;
         let reading = reading.max(1).unsigned_abs();
         // Every step reads the clock, so avoid the division in the common case.
         match self.spec.tick_us {

@@ -1,6 +1,7 @@
 //! The input of a run, as plain data.
 
 pub mod clock;
+pub(crate) mod date;
 pub(crate) mod disks;
 pub mod fault;
 pub(crate) mod fault_table;

@@ -311,6 +311,8 @@ impl System for Adapter {
         context.is_rehearsal = setup.is_rehearsal;
         context.thread_order = setup.thread_order;
         context.min_sleep = Duration::from_micros(setup.min_sleep_us);
+        context.date = setup.date;
+        context.time_of_day_us = setup.time_of_day_us;
         context.host_reads = setup.host_reads.clone();
         context.wait_loops = Some(setup.wait_loops.clone());
         context.exports = setup.checks.exports.clone();

@@ -18,7 +18,10 @@ use crate::{
     check::violation::Violation,
     disk::volume::Volume,
     events::annotation::Annotation,
-    input::plan::{CodeSite, Conditions, ThreadSites},
+    input::{
+        date::Date,
+        plan::{CodeSite, Conditions, ThreadSites},
+    },
     platform::{
         exports::Exports,
         kernel::Platform,
@@ -132,6 +135,8 @@ pub(crate) struct Context {
     /// The settings of the scenario that only a program uses.
     pub(crate) thread_order: u64,
     pub(crate) min_sleep: Duration,
+    pub(crate) date: Option<Date>,
+    pub(crate) time_of_day_us: u64,
     pub(crate) prefix_cache: Option<CacheAccess>,
     pub(crate) cpu_time: Option<CpuLedger>,
     pub(crate) live_status: Option<LiveStatus>,
@@ -187,6 +192,8 @@ impl Context {
             is_rehearsal: false,
             thread_order: 0,
             min_sleep: Duration::ZERO,
+            date: None,
+            time_of_day_us: 0,
             prefix_cache: None,
             cpu_time: None,
             live_status: None,

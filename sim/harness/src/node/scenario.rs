@@ -15,6 +15,7 @@ use super::{
 use crate::{
     input::{
         clock::ClockSpec,
+        date::{self, DAY_US, Date},
         plan,
         scenario::{
             self, ScenarioError, Setup, StoryStyle,
@@ -35,6 +36,8 @@ use crate::{
 
 /// The maximum size of the final burst. A server of a test gets no more connections.
 pub(crate) const MAX_FINAL_BURST: u64 = 64;
+
+const FIRST_DATED_REVISION: u32 = 4;
 
 /// A scenario of a cluster of nodes.
 pub(crate) type Scenario = scenario::Scenario<Cluster, Call, AdminStep>;
@@ -125,6 +128,12 @@ pub(crate) struct Cluster {
     /// The [revision](REVISION) of the simulated platform.
     #[serde(default)]
     pub(crate) revision: u32,
+    /// The day on which the run starts. Only one of programs has that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) date: Option<Date>,
+    /// The time on that day at which it starts, in microseconds since midnight in UTC.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) time_of_day_us: u64,
     /// Whether idle streams send no probes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) without_keepalive: bool,
@@ -223,6 +232,8 @@ impl Cluster {
             draws_fault_points: false,
             warm_up_ms: 0,
             revision: REVISION,
+            date: None,
+            time_of_day_us: 0,
             without_keepalive: false,
             short_stream_timeout: false,
             ordered_disks: false,
@@ -259,6 +270,25 @@ impl Cluster {
             topology_of(&self.checks.roles, &self.roles)
         };
         Layout { roles: &self.checks.roles, topology, entry_role: self.checks.entry_role() }
+    }
+
+    /// Lets the run start on a date, if there is one, at the time of day of a seed.
+    pub(crate) fn start_on(&mut self, date: Option<Date>, seed: u64) {
+        self.date = date;
+        self.time_of_day_us = date.map_or(0, |_| date::draw_time_of_day_us(seed));
+    }
+
+    fn check_date(&self) -> Validation {
+        match self.date {
+            Some(_) if self.revision < FIRST_DATED_REVISION => invalid_field(
+                "cluster.date",
+                format!("cluster.date needs a revision of at least {FIRST_DATED_REVISION}"),
+            ),
+            None if self.time_of_day_us > 0 => {
+                invalid_field("cluster.time_of_day_us", "cluster.time_of_day_us needs a date")
+            }
+            _ => within("cluster.time_of_day_us", self.time_of_day_us, 0..=DAY_US - 1),
+        }
     }
 
     /// Checks that the roles are those of the test.
@@ -300,6 +330,10 @@ impl Setup for Cluster {
 
     fn sync_us(&self) -> (u64, u64) {
         self.sync_us
+    }
+
+    fn start_us(&self) -> u64 {
+        date::start_us(self.date, self.time_of_day_us)
     }
 
     fn bounds_healed_latency(&self) -> bool {
@@ -347,6 +381,7 @@ impl Setup for Cluster {
 
     fn check(&self, changes: usize) -> Validation {
         within("cluster.revision", self.revision, 0..=REVISION)?;
+        self.check_date()?;
         within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
         within("cluster.min_sleep_us", self.min_sleep_us, 0..=1_000_000)?;
         within("cluster.final_burst", self.final_burst, 0..=MAX_FINAL_BURST)?;

@@ -17,7 +17,9 @@ pub(crate) type Messages<M> = Vec<(u32, M)>;
 ///
 /// Up to revision 2, a stream retransmits without backoff and fails after 10 s of silence, and a pause stops the kernel too.
 /// The holes in the files of a Rust node count as data: toward the limit of its disk, and as places of corruption.
-pub(crate) const REVISION: u32 = 3;
+///
+/// Up to revision 3, a scenario has no date.
+pub(crate) const REVISION: u32 = 4;
 
 /// The settings of the platform on which a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

@@ -10,6 +10,7 @@ use clap::{ArgGroup, Args, Parser, Subcommand};
 
 use crate::{
     explore::shard::Shard,
+    input::date::Date,
     util::duration::{parse_duration, parse_seconds_or_duration},
 };
 
@@ -32,6 +33,9 @@ struct Cli {
     /// Also print every counter, and every event in a story of programs.
     #[arg(long, short, global = true)]
     verbose: bool,
+    /// Start the clocks of programs on this day in UTC [default: as the program sets it, or tomorrow, but 2023-11-14 with --seed].
+    #[arg(long, global = true, value_name = "YYYY-MM-DD")]
+    date: Option<Date>,
 }
 
 /// A command, with its own arguments.
@@ -145,6 +149,8 @@ pub struct Invocation {
     pub keep_going: bool,
     /// Whether to print every counter.
     pub verbose: bool,
+    /// The day on which the seeds of programs start, in place of the simulation's own.
+    pub date: Option<Date>,
     /// The words that run it again, from which the command that continues it is made. By default, those of the process.
     pub words: Vec<OsString>,
     pub(super) began: SystemTime,
@@ -159,6 +165,7 @@ impl Invocation {
             json: false,
             keep_going: false,
             verbose: false,
+            date: None,
             words,
             began: SystemTime::now(),
         }
@@ -166,8 +173,14 @@ impl Invocation {
 
     /// Parses arguments, of which the first is the program's name. Exits with 2 on invalid usage.
     pub(super) fn parse(arguments: Vec<OsString>) -> Self {
-        let Cli { command, sweep, json, keep_going, verbose } = Cli::parse_from(arguments);
-        Self { json, keep_going, verbose, ..Self::new(command.unwrap_or(Command::Sweep(sweep))) }
+        let Cli { command, sweep, json, keep_going, verbose, date } = Cli::parse_from(arguments);
+        Self {
+            json,
+            keep_going,
+            verbose,
+            date,
+            ..Self::new(command.unwrap_or(Command::Sweep(sweep)))
+        }
     }
 
     /// Returns the arguments of the sweep, if the command is one.

@@ -4,7 +4,7 @@ use std::{fmt::Debug, marker::PhantomData, ops::RangeInclusive, path::PathBuf, t
 
 use super::{Sim, simulation::Simulation};
 use crate::{
-    input::fault::FaultName,
+    input::{date::Date, fault::FaultName},
     node::{
         boxed_node::{NodeType, agreement, durability, predicate},
         checks::{micros, truncate_to_micros},
@@ -138,6 +138,16 @@ impl<N: Node> Sim<N> {
     /// Sets by how much a node's clocks and timers may run fast or slow, in parts per million, at most 100,000. Default: 0.
     pub fn clock_drift(mut self, ppm: u32) -> Self {
         self.inner.settings.drift_ppm = ppm;
+        self
+    }
+
+    /// Sets the day on which the clocks of a cluster with programs start. Seeds draw the time of day, and a scenario records both.
+    /// It is an error in a cluster without programs.
+    ///
+    /// Default: the date in `ORRERY_SIM_DATE`, or else [tomorrow](Date::tomorrow). A seed that is named without any date, by
+    /// `HARNESS_SEED` or `--seed`, starts on 14 November 2023 at 22:13:20 UTC.
+    pub fn date(mut self, date: Date) -> Self {
+        self.inner.settings.date = Some(date);
         self
     }
 

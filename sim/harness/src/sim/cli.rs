@@ -36,7 +36,7 @@ use crate::{
 impl Simulation {
     /// Runs a command, and prints its result.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    pub(super) fn main(mut self, invocation: Invocation) -> ExitCode {
+    pub(super) fn main(mut self, mut invocation: Invocation) -> ExitCode {
         self.output.is_command_line = true;
         self.output.prints_progress = !invocation.json;
         self.checks.has_full_story = invocation.verbose && invocation.replay().is_some();
@@ -57,8 +57,10 @@ impl Simulation {
         let is_json = invocation.json;
         let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
-        let result =
-            self.prepare_page(&invocation).and_then(|()| self.prepare_and_execute(invocation));
+        let result = self
+            .choose_date(&mut invocation)
+            .and_then(|()| self.prepare_page(&invocation))
+            .and_then(|()| self.prepare_and_execute(invocation));
         let mut outcome = result.unwrap_or_else(Outcome::Failed);
 
         if let Some(path) = junit {

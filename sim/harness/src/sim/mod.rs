@@ -6,6 +6,7 @@ mod cli;
 mod cluster;
 mod costs;
 mod coverage;
+mod dating;
 #[cfg(feature = "fuzz")]
 mod fuzz;
 #[cfg(feature = "async")]
@@ -30,7 +31,7 @@ mod sweep_page;
 
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};
 
-use self::{arguments::Invocation, simulation::Simulation, summary::Summary};
+use self::{arguments::Invocation, dating::DefaultDate, simulation::Simulation, summary::Summary};
 use crate::{node::interface::Node, verdict::failure::Failure};
 
 /// A test that runs a cluster of the node type `N` many times, under random faults, and checks each run.
@@ -89,6 +90,8 @@ use crate::{node::interface::Node, verdict::failure::Failure};
 /// | `HARNESS_SEED` | Runs only this seed |
 /// | `HARNESS_SEEDS` | Overrides the number of seeds |
 /// | `HARNESS_SCENARIO` | Replays only this scenario file |
+///
+/// For programs, `ORRERY_SIM_DATE` also replaces the default [date](Self::date).
 #[must_use = "a simulation does nothing until `check`, `run` or `main` is called"]
 #[derive_where::derive_where(Clone)]
 pub struct Sim<N: Node> {
@@ -134,7 +137,7 @@ impl<N: Node> Sim<N> {
     /// Fails if the cluster does not start, serve or repeat.
     pub fn doctor(&self) -> Result<Summary, Box<Failure>> {
         self.inner.validate()?;
-        self.inner.policy().rehearsed()?.guard(Simulation::examine)
+        self.inner.dated(DefaultDate::Tomorrow)?.policy().rehearsed()?.guard(Simulation::examine)
     }
 
     /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.

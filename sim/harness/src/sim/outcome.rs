@@ -114,6 +114,9 @@ impl Outcome {
 impl Simulation {
     /// Prints an outcome, and returns its exit code.
     pub(super) fn print(&self, outcome: Outcome, is_json: bool) -> ExitCode {
+        // A saved failure has a date of its own.
+        let is_saved = |failure: &Failure| failure.seed.is_none() && failure.scenario.is_some();
+        let is_of_seeds = !matches!(&outcome, Outcome::Failed(failure) if is_saved(failure));
         let mut rendered = match self.render(outcome) {
             Ok(rendered) => rendered,
             Err(error) => {
@@ -122,6 +125,10 @@ impl Simulation {
             }
         };
 
+        if let Some(date) = self.output.date.filter(|_| is_of_seeds) {
+            rendered.add_line(&format!("date      {date}"));
+            rendered.json["date"] = json!(date);
+        }
         if let Some(page) = self.sweep_page.as_ref().filter(|page| page.exists()) {
             rendered.add_line(&format!("sweep     {}", page.display()));
             rendered.json["sweep_report"] = json!(page.to_string_lossy());
@@ -202,6 +209,12 @@ fn failure_json(failure: &Failure) -> Value {
 
 /// Returns a command for a shell, with these flags in place of any of the same names. A switch has no value.
 pub(super) fn with_flags(words: &[OsString], flags: &[(&str, Option<String>)]) -> String {
+    let words = replace_flags(words, flags);
+    Vec::from_iter(words.iter().map(|word| quoted(&word.to_string_lossy()))).join(" ")
+}
+
+/// Like [`with_flags`], but returns the words.
+pub(super) fn replace_flags(words: &[OsString], flags: &[(&str, Option<String>)]) -> Vec<OsString> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let (options, operands) =
         words.split_at(words.iter().position(|word| word == "--").unwrap_or(words.len()));
@@ -223,7 +236,7 @@ pub(super) fn with_flags(words: &[OsString], flags: &[(&str, Option<String>)]) -
         kept.extend(value.as_deref());
     }
     kept.extend(operands.iter().map(String::as_str));
-    Vec::from_iter(kept.into_iter().map(quoted)).join(" ")
+    kept.into_iter().map(OsString::from).collect()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::{arguments::ReplayArgs, simulation::Simulation};
 use crate::{
     events::log::StoryEvent,
+    input::scenario::Setup as _,
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, micros},
@@ -184,7 +185,7 @@ impl Simulation {
         }
         if let Some((path, format)) = args.pcap.as_ref().zip(self.capture_format) {
             let packets = loopback.into_iter().chain(sent_packets(&verdict));
-            failure::write(path, &format(&capture(packets.collect())))?;
+            failure::write(path, &format(&capture(packets.collect(), plan.cluster.start_us())))?;
         }
 
         if args.cores.is_some() && cores.is_empty() && exports.stop_us.is_some() {

@@ -3,7 +3,8 @@
 use std::{env, path::Path};
 
 use super::{
-    progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
+    dating::DefaultDate, progress::Progress, regressions::Regressions, simulation::Simulation,
+    summary::Summary,
 };
 use crate::{
     check::violation::Violation,
@@ -57,6 +58,7 @@ impl Simulation {
         // A single seed is run to reproduce its failure, so it skips the regressions and the check of coverage.
         let seed = number_from(SEED_VARIABLE)?;
         let seeds = number_from(SEEDS_VARIABLE)?;
+        let dated = self.dated(seed.map_or(DefaultDate::Tomorrow, |_| DefaultDate::Undated))?;
         let regressions =
             if seed.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
@@ -69,7 +71,7 @@ impl Simulation {
             logs: None,
         };
 
-        self.policy().rehearsed()?.guard(move |sim, runner| {
+        dated.policy().rehearsed()?.guard(move |sim, runner| {
             let swept = sim.policy().sweep(runner, &sweep, None, &Progress::hidden())?.swept;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
@@ -134,6 +136,9 @@ impl Simulation {
         self.validate_roles()?;
         self.validate_fault_names()?;
 
+        if self.settings.date.is_some() && !self.checks.has_programs() {
+            return Err(invalid("a date applies only to programs, and this cluster has none"));
+        }
         if self.checks.tolerated > 0
             && self.aimed_runs == Some(0)
             && !self.checks.has_role_for(Purpose::Script)

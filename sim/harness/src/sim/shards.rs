@@ -11,7 +11,7 @@ use super::{
 use crate::{
     explore::{
         shard::{
-            self, Identity,
+            self, DATE_SETTING, Identity,
             run::{ShardEnd, ShardRun},
         },
         sweep::SweepResult,
@@ -38,6 +38,7 @@ impl Simulation {
         ];
         let options = options.map(|(name, value)| (name.to_string(), value));
 
+        let date = self.settings.date.map(|date| (DATE_SETTING.into(), date.to_string()));
         let rehearsal = self
             .given_settings
             .as_ref()
@@ -48,7 +49,13 @@ impl Simulation {
 
         Identity {
             build: shard::build_id(),
-            settings: options.into_iter().chain(rehearsal).chain(project).chain(programs).collect(),
+            settings: options
+                .into_iter()
+                .chain(date)
+                .chain(rehearsal)
+                .chain(project)
+                .chain(programs)
+                .collect(),
         }
     }
 
@@ -120,6 +127,9 @@ impl Simulation {
         // This program reruns the seeds that have failed in the shards, so it must be the same test as theirs.
         let theirs = &merged.identity;
         let ours = self.identity();
+        if let Some(difference) = theirs.date_difference(&ours) {
+            return Err(invalid(format!("cannot merge {}: {difference}", files[0].display())));
+        }
         if *theirs != ours {
             let setting = ours
                 .settings

@@ -10,7 +10,10 @@ use std::{
 use super::drift;
 use crate::{
     check::violation::Violation,
-    input::scenario::StoryStyle,
+    input::{
+        date::{DATE_VARIABLE, Date},
+        scenario::StoryStyle,
+    },
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, Checks},
@@ -191,6 +194,8 @@ pub(crate) struct Output {
     pub(crate) is_fuzzer: bool,
     /// The words before the arguments of `replay`, if they are not this program and that subcommand.
     pub(crate) replay_command: Option<String>,
+    /// The date of the seeds, without which a command would run others.
+    pub(crate) date: Option<Date>,
 }
 
 impl Output {
@@ -204,6 +209,7 @@ impl Output {
             prints_progress: false,
             is_fuzzer: false,
             replay_command: None,
+            date: None,
         }
     }
 
@@ -266,7 +272,14 @@ impl Output {
 
     /// Returns the command that runs one seed.
     pub(crate) fn seed_command(&self, seed: u64) -> String {
-        self.command(SEED_VARIABLE, &seed.to_string(), "replay --seed")
+        let command = self.command(SEED_VARIABLE, &seed.to_string(), "replay --seed");
+        match self.date {
+            Some(date) if !self.is_command_line && self.replay_command.is_none() => {
+                format!("{DATE_VARIABLE}={date} {command}")
+            }
+            Some(date) => format!("{command} --date {date}"),
+            None => command,
+        }
     }
 
     /// Returns the command that runs this test or program with an environment variable, or with `arguments`.

@@ -140,7 +140,8 @@ impl<S: HasInvariants> World<S> {
     ) -> Self {
         let setup = &scenario.cluster;
         let host = |number: u32| {
-            let mut host = Host::new(NodeClock::new(setup.clock(number)), setup.disks());
+            let clock = NodeClock::starting_at(setup.start_us(), setup.clock(number));
+            let mut host = Host::new(clock, setup.disks());
             host.start_args = Some(birth.clone());
             host
         };

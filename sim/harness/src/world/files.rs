@@ -8,7 +8,6 @@ use crate::{
     },
     events::{annotation::Annotation, log::StoryEvent},
     input::{
-        clock::START_US,
         plan::{Aiming, PlannedFault, PlannedKind},
         scenario::{Setup as _, StoryStyle},
     },
@@ -29,7 +28,7 @@ impl<S: HasInvariants> World<S> {
         for (node, host) in (1_u32..).zip(&self.hosts.0) {
             let volume = Volume::new(VolumeOptions {
                 seed: derive_seed([seed, node.into(), 0]),
-                epoch_us: START_US,
+                epoch_us: self.setup.start_us(),
                 sync_us: self.setup.sync_us(),
                 is_strict: self.setup.has_strict_disks(),
                 has_write_back: self.setup.has_write_back(),

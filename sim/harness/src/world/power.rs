@@ -25,7 +25,8 @@ impl<S: HasInvariants> World<S> {
             let clocks = self.setup.clocks();
             let index = self.hosts.0.len() % clocks.len().max(1);
             let clock = clocks.get(index).copied().unwrap_or_default();
-            self.hosts.0.push(Host::new(NodeClock::new(clock), self.setup.disks()));
+            let clock = NodeClock::starting_at(self.setup.start_us(), clock);
+            self.hosts.0.push(Host::new(clock, self.setup.disks()));
 
             let id = u32::try_from(self.hosts.0.len()).expect("node numbers fit in u32");
             if let Some(by_us) = self.early_jumps.remove(&id).filter(|by_us| *by_us != 0) {

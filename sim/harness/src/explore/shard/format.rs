@@ -16,6 +16,7 @@ use crate::{
         offsets::Offsets,
         sweep::{Failed, Sweep, SweepResult},
     },
+    input::date::Date,
     record::tally::{Tally, Topic},
     util::text::intern,
 };
@@ -26,6 +27,9 @@ const PARTIAL_VERSION: u64 = 2;
 
 /// A message names a setting that is longer than this without its values.
 const MAX_SHOWN_BYTES: usize = 100;
+
+/// The setting of an identity that holds the date of its seeds.
+pub(crate) const DATE_SETTING: &str = "date";
 
 /// The name of each topic in a file.
 const TOPICS: [(&str, Topic); 5] = [
@@ -43,6 +47,18 @@ pub struct Identity {
     pub build: String,
     /// The options that affect scenarios or verdicts, by name.
     pub settings: BTreeMap<String, String>,
+}
+
+impl Identity {
+    /// Describes the dates of two identities, if they differ. Other settings follow from the date, so it is the one to report.
+    pub(crate) fn date_difference(&self, other: &Self) -> Option<String> {
+        let date_of = |identity: &Self| identity.settings.get(DATE_SETTING)?.parse::<Date>().ok();
+        let ours = date_of(self)?;
+        let theirs = date_of(other)?;
+        (ours != theirs).then(|| {
+            format!("the date differs ({ours} and {theirs}), so give each command of the sweep the same --date")
+        })
+    }
 }
 
 /// The description of a shard and its sweep.
@@ -80,6 +96,10 @@ impl Header {
         let mut pairs = fields(self).into_iter().zip(fields(other));
         if let Some(((name, ours), (_, theirs))) = pairs.find(|(ours, theirs)| ours != theirs) {
             return Some(format!("{name} differs ({ours} and {theirs})"));
+        }
+
+        if let Some(difference) = self.identity.date_difference(&other.identity) {
+            return Some(difference);
         }
 
         let ours = &self.identity.settings;

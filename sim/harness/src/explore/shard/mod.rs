@@ -22,6 +22,7 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
+pub(crate) use self::format::DATE_SETTING;
 use self::format::{Contents, Header, Remainder};
 pub use self::{
     error::ShardError,
@@ -30,6 +31,7 @@ pub use self::{
     part::{MAX_SHARDS, Shard},
 };
 use super::sweep::{Sweep, SweepResult};
+use crate::input::date::Date;
 
 /// The result of merging all shards of a sweep.
 #[derive(Clone, Debug)]
@@ -146,6 +148,14 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
 
     total.failed.sort_by_key(|failed| failed.seed);
     Ok(MergeResult { swept: total, sweep: header.sweep(), identity: header.identity })
+}
+
+/// Returns the date of the shard in a file, if it is valid and has one. Its reader reports any error.
+pub(crate) fn date_of(path: &Path) -> Option<Date> {
+    // A pipe can be read only once.
+    let bytes = path.is_file().then(|| file::read(path))?.ok()?;
+    let contents = Contents::decode(path, &bytes).ok()?;
+    contents.header.identity.settings.get(DATE_SETTING)?.parse().ok()
 }
 
 fn check_complete(

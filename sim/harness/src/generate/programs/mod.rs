@@ -112,6 +112,10 @@ impl Settings {
         self.draw_disks_and_timers(&mut plan, style.load, is_aimed, random);
         plan.cluster.final_burst = self.final_burst(&style, &plan, random);
         plan.cluster.boot_seed = self.shares_boot(&plan).then_some(seed - seed % FAMILY_SEEDS);
+        if let Some(boot_seed) = plan.cluster.boot_seed {
+            // A program reads the clock while it boots, so a family shares its time of day too.
+            plan.cluster.start_on(self.date, boot_seed);
+        }
         sized.pace_load(&mut plan, style.load, &shape, random);
         self.add_shared_faults(&mut plan, is_aimed, random);
 

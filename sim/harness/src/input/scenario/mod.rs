@@ -23,7 +23,7 @@ use self::{
     version::FileVersion,
 };
 use crate::input::{
-    clock::ClockSpec,
+    clock::{ClockSpec, START_US},
     disks::Disks,
     fault::Fault,
     network::{Link, Network},
@@ -126,6 +126,12 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
     /// Returns a node's clock settings.
     fn clock(&self, node: u32) -> ClockSpec {
         self.clocks().get(node as usize - 1).copied().unwrap_or_default()
+    }
+
+    /// Returns true time at the start of the run, in microseconds since the Unix epoch.
+    #[doc(hidden)]
+    fn start_us(&self) -> u64 {
+        START_US
     }
 
     /// Returns whether no message takes longer than its link's latency once the faults have healed. Otherwise links keep

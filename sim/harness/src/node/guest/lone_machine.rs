@@ -6,7 +6,7 @@ use super::{machine::Machine, node::Stack};
 use crate::{
     check::violation::Violation,
     disk::volume::{Volume, VolumeOptions},
-    input::clock::START_US,
+    input::date::{self, Date},
     node::{
         checks::micros,
         context::{Context, Effects},
@@ -34,16 +34,21 @@ pub struct LoneMachine {
 }
 
 impl LoneMachine {
-    /// Creates a machine with a host name and an empty disk.
+    /// Creates a machine with a host name and an empty disk, and without a date.
     pub fn new(name: &str, seed: u64) -> Self {
-        let topology = Topology(vec![RoleSize::new(name, 1, 0)]);
-        Self::of_site(1, Site::new(topology, 0, Vec::new()), seed, Duration::from_micros(START_US))
+        Self::on_date(name, seed, None)
     }
 
-    /// Creates a machine with the name and the address of a node, `lead` before any run. It reaches no other node.
+    /// Like [`new`](Self::new), but on a date it starts at the seed's time of that day.
+    pub fn on_date(name: &str, seed: u64, date: Option<Date>) -> Self {
+        let epoch = Duration::from_micros(date::start_us(date, date::draw_time_of_day_us(seed)));
+        let topology = Topology(vec![RoleSize::new(name, 1, 0)]);
+        Self::of_site(1, Site::new(topology, 0, Vec::new()), seed, epoch)
+    }
+
+    /// Creates a machine with the name and the address of a node, at least `lead` before its run. It reaches no other node.
     pub fn preceding(node: &Machine<'_>, seed: u64, lead: Duration) -> Self {
-        let epoch = Duration::from_micros(START_US).saturating_sub(lead);
-        Self::of_site(node.id(), node.context.site.clone(), seed, epoch)
+        Self::of_site(node.id(), node.context.site.clone(), seed, node.preceding_time(lead))
     }
 
     fn of_site(id: NodeId, site: Arc<Site>, seed: u64, epoch: Duration) -> Self {

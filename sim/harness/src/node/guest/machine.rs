@@ -8,7 +8,10 @@ use super::network::Network;
 use crate::{
     disk::volume::Volume,
     events::{annotation::Annotation, log::is_detailed},
-    input::plan::{CodeSite, ThreadSites},
+    input::{
+        date,
+        plan::{CodeSite, ThreadSites},
+    },
     node::{
         checks::micros,
         context::{Context, GuestEffects, RequestId},
@@ -137,6 +140,12 @@ impl Machine<'_> {
     /// Returns the wall clock, as the time since the Unix epoch.
     pub fn now(&self) -> Duration {
         self.context.now
+    }
+
+    /// Returns the wall clock at the start of a machine that [precedes](super::LoneMachine::preceding) this run by at least `lead`.
+    pub fn preceding_time(&self, lead: Duration) -> Duration {
+        let Context { date, time_of_day_us, .. } = *self.context;
+        Duration::from_micros(date::preceding_us(date, time_of_day_us, micros(lead)))
     }
 
     /// Returns the node's files.

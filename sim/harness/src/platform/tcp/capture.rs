@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::packet::{Body, Id, Portable, Segment, Side, Udp};
-use crate::{input::clock::START_US, platform::topology::NodeId};
+use crate::platform::topology::NodeId;
 
 /// The ports for the streams whose clients have none: those of services, and those of the workload.
 const FIRST_SPARE_PORT: u16 = 61_000;
@@ -68,21 +68,22 @@ struct Stream {
     initial_sequence: u32,
 }
 
-/// Converts the packets of a run. Bare acknowledgements are left out.
-pub(crate) fn capture(mut packets: Vec<SentPacket>) -> Vec<CapturedPacket> {
+/// Converts the packets of a run that starts at `start_us` since the Unix epoch. Bare acknowledgements are left out.
+pub(crate) fn capture(mut packets: Vec<SentPacket>, start_us: u64) -> Vec<CapturedPacket> {
     packets.sort_by_key(|packet| packet.at_us);
 
     let mut streams = BTreeMap::new();
-    packets.into_iter().filter_map(|sent| convert(sent, &mut streams)).collect()
+    packets.into_iter().filter_map(|sent| convert(sent, start_us, &mut streams)).collect()
 }
 
 fn convert(
     sent: SentPacket,
+    start_us: u64,
     streams: &mut BTreeMap<(NodeId, Id), Stream>,
 ) -> Option<CapturedPacket> {
     let SentPacket { at_us, from, to, packet } = sent;
     let captured = |[from_port, to_port]: [u16; 2], kind, payload| CapturedPacket {
-        time: Duration::from_micros(START_US + at_us),
+        time: Duration::from_micros(start_us + at_us),
         source: Endpoint { node: from, port: from_port },
         target: Endpoint { node: to, port: to_port },
         kind,

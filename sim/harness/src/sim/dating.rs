@@ -1,0 +1,95 @@
+//! The choice of the date on which the seeds of programs start.
+//!
+//! It is made once, before the rehearsal. Runs read it from their plans, so a search that passes midnight keeps it.
+
+use std::path::PathBuf;
+
+use super::{
+    arguments::{Command, Invocation, SweepArgs},
+    outcome::replace_flags,
+    simulation::Simulation,
+};
+use crate::{
+    explore::shard,
+    input::date::Date,
+    util::text::print_stderr,
+    verdict::failure::{Failure, invalid},
+};
+
+/// The date of a command that has been given none.
+#[derive(Clone, Copy)]
+pub(super) enum DefaultDate {
+    Tomorrow,
+    /// A seed that is named without a date means the run that it has in every release.
+    Undated,
+}
+
+impl Simulation {
+    /// Returns a copy that has its date.
+    pub(super) fn dated(&self, default: DefaultDate) -> Result<Self, Box<Failure>> {
+        let mut sim = self.clone();
+        if !sim.checks.has_programs() {
+            return Ok(sim);
+        }
+
+        if sim.settings.date.is_none() {
+            let pinned = Date::from_environment().map_err(invalid)?;
+            sim.settings.date = match default {
+                DefaultDate::Tomorrow => pinned.or_else(|| Some(Date::tomorrow())),
+                DefaultDate::Undated => pinned,
+            };
+        }
+        sim.output.date = sim.settings.date;
+        Ok(sim)
+    }
+
+    /// Chooses the date of a command, and adds it to the words that run the command again.
+    pub(super) fn choose_date(&mut self, invocation: &mut Invocation) -> Result<(), Box<Failure>> {
+        if invocation.reads_scenario() {
+            return match invocation.date {
+                Some(_) => Err(invalid(
+                    "--date applies only to a seed; a scenario has its own `date`, which you can edit",
+                )),
+                None => Ok(()),
+            };
+        }
+
+        // Shards that are continued or merged on a later day keep the date on which they have begun.
+        let of_shards = || invocation.shard_files().iter().find_map(|path| shard::date_of(path));
+        let given = invocation.date.or(self.settings.date).or_else(of_shards);
+        self.settings.date = given;
+
+        let names_seed = matches!(invocation.command, Command::Replay(_) | Command::Shrink(_));
+        *self =
+            self.dated(if names_seed { DefaultDate::Undated } else { DefaultDate::Tomorrow })?;
+        let Some(date) = self.output.date else {
+            if self.checks.has_programs() {
+                print_stderr(
+                    "Without --date, a seed starts on 14 November 2023. To repeat one of a search, add the date that it has printed.",
+                );
+            }
+            return Ok(());
+        };
+
+        let is_shard = invocation.sweep().is_some_and(|args| args.shard.is_some());
+        if is_shard && given.is_none() && matches!(Date::from_environment(), Ok(None)) {
+            print_stderr(&format!(
+                "This shard has the date {date}. Give --date {date} to any shard of its sweep that starts on another day in UTC."
+            ));
+        }
+
+        invocation.words = replace_flags(&invocation.words, &[("--date", Some(date.to_string()))]);
+        Ok(())
+    }
+}
+
+impl Invocation {
+    /// Returns the files of the shards that the command reads.
+    fn shard_files(&self) -> &[PathBuf] {
+        match &self.command {
+            Command::Merge { files } => files,
+            Command::Sweep(SweepArgs { resume: true, out, .. }) => out.as_slice(),
+            _ => &[],
+        }
+    }
+}
