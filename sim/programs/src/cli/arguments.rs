@@ -6,7 +6,10 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use harness::arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration};
+use harness::{
+    Date,
+    arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration},
+};
 
 use crate::{history::Options, supervision::resources::parse_size};
 
@@ -126,6 +129,9 @@ pub(super) struct Test {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
+    /// Start the seeds on this day in UTC [default: as the file or the shards set it, or tomorrow, but 2023-11-14 with --seed].
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    pub(super) date: Option<Date>,
     /// Start every run afresh, without snapshots of earlier ones.
     #[arg(long)]
     pub(super) no_prefix_cache: bool,
@@ -161,9 +167,12 @@ impl Run {
 
 #[derive(Args)]
 pub(super) struct Exec {
-    /// The seed, or the first of several.
-    #[arg(long, default_value_t = 0)]
-    pub(super) seed: u64,
+    /// The seed, or the first of several [default: 0].
+    #[arg(long)]
+    pub(super) seed: Option<u64>,
+    /// Start on this day in UTC, at a time that the seed draws [default: tomorrow, but 2023-11-14 with --seed].
+    #[arg(long, value_name = "YYYY-MM-DD")]
+    pub(super) date: Option<Date>,
     /// Run this many seeds. Stop at the first that fails, and show the stalls that it needs.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
     pub(super) seeds: Option<u64>,
@@ -176,8 +185,8 @@ pub(super) struct Exec {
     /// Shrink the stalls of a failing seed for this much real time, or not at all with 0 [default: 30s].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) shrink_time: Option<Duration>,
-    /// Run the seed and the stalls that a search has saved in this file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "seeds", "time", "no_breakpoints"])]
+    /// Run the seed, the date and the stalls that a search has saved in this file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "date", "seeds", "time", "no_breakpoints"])]
     pub(super) stalls: Option<PathBuf>,
     /// Run only this one of the test programs of `cargo test` or `go test`, as a failure names it.
     #[arg(long, value_name = "PROGRAM")]

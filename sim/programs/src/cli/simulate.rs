@@ -57,6 +57,7 @@ fn invoke(mut sim: Sim<Roles>, test: &Test, mut invocation: Invocation, program:
         sim = sim.directory(directory);
     }
 
+    invocation.date = test.date;
     invocation.json = test.json;
     invocation.verbose = test.verbose;
     sim.prefix_cache(!test.no_prefix_cache).invoke(invocation)

@@ -43,6 +43,7 @@ pub(super) fn apply(mut sim: Cluster, file: &File) -> Cluster {
         sim = set(sim, client.timeout, |sim, time| sim.client_timeout(time.0));
     }
 
+    sim = set(sim, file.date, |sim, date| sim.date(date.0));
     for known in &file.known_failure {
         sim = sim.known_failure(&known.property, &known.text);
     }

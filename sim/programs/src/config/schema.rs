@@ -9,12 +9,14 @@ use crate::{
     operations::choice::{IsolationName, WorkloadName},
     program::Restart,
     supervision::resources::{check_cores, check_disk, check_memory, parse_size},
+    text::date::TomlDate,
 };
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub(super) directory: Option<PathBuf>,
+    pub(super) date: Option<TomlDate>,
     pub(super) compose: Option<Paths>,
     pub(super) images: Option<PathBuf>,
     #[serde(default)]

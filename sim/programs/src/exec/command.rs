@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use harness::guest::ROOT;
+use harness::{Date, guest::ROOT};
 
 use super::{
     job::{CopiedProgram, Job, Observation},
@@ -54,6 +54,7 @@ pub struct Command {
     /// Where it starts, if it is to run in place.
     in_place_start: Option<PathBuf>,
     timeout: Duration,
+    date: Option<Date>,
 }
 
 impl Command {
@@ -70,6 +71,7 @@ impl Command {
             read_only: Vec::new(),
             in_place_start: None,
             timeout: DEFAULT_TIMEOUT,
+            date: None,
         }
     }
 
@@ -141,6 +143,15 @@ impl Command {
         self
     }
 
+    /// Sets the day on which its clock starts, at a time that the seed draws. [`Date::tomorrow`] makes a new certificate valid.
+    ///
+    /// Default: the date in `ORRERY_SIM_DATE`. Without that, a seed alone must repeat its run, so each starts on 14 November 2023
+    /// at 22:13:20 UTC.
+    pub fn date(mut self, date: Date) -> Self {
+        self.date = Some(date);
+        self
+    }
+
     /// Sets the data that its files may hold, in bytes, as [`Program::disk`](crate::Program::disk) does.
     pub fn disk(mut self, bytes: u64) -> Self {
         self.recipe.resources.disk_bytes = Some(bytes);
@@ -165,10 +176,10 @@ impl Command {
     ///
     /// Fails if it cannot start. A command that fails or hangs has an [`Output`].
     pub fn run(&self, seed: u64) -> Result<Output, Error> {
-        self.capture(&self.prepare().map_err(Error)?, &Schedule::of_seed(seed))
+        self.capture(&self.prepare().map_err(Error)?, &self.schedule(seed)?)
     }
 
-    /// Runs it with the seed and the stalls of a file that `orrery-sim exec` has saved.
+    /// Runs it with the seed, the date and the stalls of a file that `orrery-sim exec` has saved.
     ///
     /// # Errors
     ///
@@ -189,7 +200,7 @@ impl Command {
     ) -> Result<Option<Output>, Error> {
         let job = self.prepare().map_err(Error)?;
         for seed in seeds {
-            let output = self.capture(&job, &Schedule::of_seed(seed))?;
+            let output = self.capture(&job, &self.schedule(seed)?)?;
             if !output.ending.is_success() {
                 return Ok(Some(output));
             }
@@ -206,7 +217,7 @@ impl Command {
         let job = self.prepare().map_err(Error)?;
         let input = || self.new_input();
         let failed = job
-            .run(&Schedule::of_seed(seed), &Observation::default(), input(), &mut |_| Ok(()))
+            .run(&self.schedule(seed)?, &Observation::default(), input(), &mut |_| Ok(()))
             .map_err(Error)?;
         if failed.output.ending.is_success() {
             return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
@@ -216,6 +227,14 @@ impl Command {
         let race =
             race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
         Ok([vec![race.summary()], race.lines].concat().join("\n"))
+    }
+
+    fn schedule(&self, seed: u64) -> Result<Schedule, Error> {
+        let date = match self.date {
+            Some(date) => Some(date),
+            None => Date::from_environment().map_err(|error| Error(error.to_string()))?,
+        };
+        Ok(Schedule::of_seed(seed, date))
     }
 
     fn new_input(&self) -> Input {

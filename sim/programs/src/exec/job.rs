@@ -186,8 +186,8 @@ impl Job {
         attempts: &mut Attempts,
         sink: Sink<'_>,
     ) -> Result<Run, String> {
-        let seed = schedule.seed;
-        let mut host = LoneMachine::new(HOST_NAME, seed);
+        let Schedule { seed, date, .. } = *schedule;
+        let mut host = LoneMachine::on_date(HOST_NAME, seed, date);
         let mut supervisor = self.start(&host.machine(), schedule, observation, attempts)?;
         let known_loops = attempts.loops.lines().len();
 
@@ -246,8 +246,15 @@ impl Job {
         }
         not_checked.truncate(MAX_GAPS);
 
-        let output =
-            Output { seed, ending, stdout: Vec::new(), stderr: Vec::new(), not_checked, hash };
+        let output = Output {
+            seed,
+            date,
+            ending,
+            stdout: Vec::new(),
+            stderr: Vec::new(),
+            not_checked,
+            hash,
+        };
         Ok(Run { output, stalls, notes, threads })
     }
 }

@@ -3,11 +3,12 @@
 //! A seed decides the order of its threads, its clocks and its random numbers, so a flaky test becomes repeatable:
 //!
 //! ```no_run
-//! use programs::exec::Command;
+//! use programs::exec::{Command, Date};
 //!
-//! let tests = Command::new("python3").args(["-m", "unittest"]).directory("service");
+//! let date = Date::tomorrow();
+//! let tests = Command::new("python3").args(["-m", "unittest"]).directory("service").date(date);
 //! if let Some(failure) = tests.find_failure(0..100)? {
-//!     panic!("seed {}: {}", failure.seed, String::from_utf8_lossy(&failure.stderr));
+//!     panic!("seed {} on {date}: {}", failure.seed, String::from_utf8_lossy(&failure.stderr));
 //! }
 //! # Ok::<(), programs::exec::Error>(())
 //! ```
@@ -19,6 +20,8 @@ mod outcome;
 pub(crate) mod project;
 pub(crate) mod schedule;
 pub(crate) mod shrink;
+
+pub use harness::Date;
 
 pub(crate) use self::command::DEFAULT_SHRINK_TIME;
 pub use self::{

@@ -2,6 +2,8 @@
 
 use std::{fmt, time::Duration};
 
+use harness::Date;
+
 /// The exit code for a command that the simulation has stopped, as `timeout` has it.
 const STOPPED: u8 = 124;
 /// A shell adds this to the number of a fatal signal.
@@ -63,6 +65,8 @@ impl fmt::Display for Ending {
 pub struct Output {
     /// The seed that repeats it.
     pub seed: u64,
+    /// The [date](super::Command::date) that the seed needs for that, if it has had one.
+    pub date: Option<Date>,
     /// The way in which it has ended.
     pub ending: Ending,
     /// Its standard output.

@@ -1,8 +1,8 @@
-//! The choices that decide the order of a command's threads, and the file that saves them.
+//! The choices that decide a command's clocks and the order of its threads, and the file that saves them.
 
 use std::path::Path;
 
-use harness::low_level::text::one_line;
+use harness::{Date, low_level::text::one_line};
 use serde::Deserialize;
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
         CORES,
         stall::{Stall, Stalling},
     },
-    text::{file, file_name},
+    text::{date::TomlDate, file, file_name},
 };
 
 /// One seed in this many keeps the timing of an idle machine. The default one is among them.
@@ -24,6 +24,7 @@ const MAX_FILE_MEBIBYTES: u64 = 4;
 #[derive(Clone)]
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
+    pub(crate) date: Option<Date>,
     pub(crate) stalling: Stalling,
 }
 
@@ -32,18 +33,19 @@ pub(crate) struct Schedule {
 #[serde(deny_unknown_fields)]
 struct Saved {
     seed: u64,
+    date: Option<TomlDate>,
     stalls: Vec<String>,
 }
 
 impl Schedule {
-    pub(crate) fn of_seed(seed: u64) -> Self {
+    pub(crate) fn of_seed(seed: u64, date: Option<Date>) -> Self {
         let stalling =
             if seed.is_multiple_of(IDLE_INTERVAL) { Stalling::Off } else { Stalling::Drawn };
-        Self { seed, stalling }
+        Self { seed, date, stalling }
     }
 
-    pub(super) fn listed(seed: u64, stalls: Vec<Stall>) -> Self {
-        Self { seed, stalling: Stalling::Listed(stalls) }
+    pub(super) fn listed(seed: u64, date: Option<Date>, stalls: Vec<Stall>) -> Self {
+        Self { seed, date, stalling: Stalling::Listed(stalls) }
     }
 
     pub(super) fn cores(&self) -> u64 {
@@ -72,13 +74,14 @@ impl Schedule {
             return Err(format!("it may list at most {MAX_STALLS} stalls"));
         }
         let stalls = saved.stalls.iter().map(|line| line.parse()).collect::<Result<_, String>>()?;
-        Ok(Self::listed(saved.seed, stalls))
+        Ok(Self::listed(saved.seed, saved.date.map(|date| date.0), stalls))
     }
 
     /// Returns the text of its file.
     pub(crate) fn text(&self) -> String {
         let lines: String =
             self.stalls().iter().map(|stall| format!("    \"{stall}\",\n")).collect();
-        format!("seed = {}\nstalls = [\n{lines}]\n", self.seed)
+        let date = self.date.map(|date| format!("date = {date}\n")).unwrap_or_default();
+        format!("seed = {}\n{date}stalls = [\n{lines}]\n", self.seed)
     }
 }

@@ -60,7 +60,7 @@ impl<'a> Shrinker<'a> {
             input,
             progress,
             ending: failed.output.ending.clone(),
-            best: Schedule::listed(failed.output.seed, failed.stalls.clone()),
+            best: Schedule::listed(failed.output.seed, failed.output.date, failed.stalls.clone()),
             runs: 0,
             started: Instant::now(),
             time,
@@ -104,7 +104,8 @@ impl<'a> Shrinker<'a> {
         }
         self.runs += 1;
         (self.progress)(self.best.stalls().len());
-        let run = self.run(&Schedule::listed(seed, stalls), &Observation::default());
+        let run =
+            self.run(&Schedule::listed(seed, self.best.date, stalls), &Observation::default());
 
         // A signal may also have reached the program.
         run.filter(|_| interrupt::received().is_none()).map(|run| run.stalls)
@@ -124,7 +125,7 @@ impl<'a> Shrinker<'a> {
         {
             return false;
         }
-        self.best = Schedule::listed(seed, struck);
+        self.best = Schedule::listed(seed, self.best.date, struck);
         true
     }
 

@@ -1,5 +1,6 @@
 //! Text for messages that quote a user's or a program's input.
 
+pub(crate) mod date;
 pub(crate) mod file;
 pub(crate) mod path;
 

@@ -157,7 +157,8 @@ fn interrupted_run_is_no_pass_and_names_the_seeds_that_are_left() {
     assert_eq!(
         arguments_of(report["continue"].as_str().unwrap()),
         format!(
-            "run in/test.toml --jobs 1 --json --junit junit.xml --from {seeds} --seeds {}",
+            "run in/test.toml --jobs 1 --json --junit junit.xml --date {} --from {seeds} --seeds {}",
+            report["date"].as_str().unwrap(),
             9000 - seeds
         )
     );
@@ -227,7 +228,9 @@ fn killed_and_continued_shard_merges_to_the_report_of_one_process() {
     let mut running = Running::start(&directory, first);
     running.wait_until(|_| saved_seeds(&directory, "1.json") > 0);
     let output = running.interrupt(SIGTERM).exits_with(143);
-    assert!(output.stdout.ends_with(&format!("{first}\n")), "{output:?}");
+    let date = output.stdout.lines().find_map(|line| line.strip_prefix("date ")).unwrap().trim();
+    let next = first.replace("--resume", &format!("--date {date} --resume\n"));
+    assert!(output.stdout.ends_with(&next), "{output:?}");
     directory.run(merge).assert_error("run its command again with --resume");
 
     let saved = saved_seeds(&directory, "1.json");
@@ -271,16 +274,21 @@ fn merge_counts_the_seeds_that_ran_within_a_time_budget() {
 #[test]
 fn interrupted_exec_names_the_seeds_that_are_left() {
     let Some(directory) = can_run(&["sh", "echo"]).then(Directory::new) else { return };
-    let mut running =
-        Running::start(&directory, "exec --seed 5 --seeds 90000 --env PATH -- echo ran");
+    let mut running = Running::start(
+        &directory,
+        "exec --seed 5 --date 2030-01-31 --seeds 90000 --env PATH -- echo ran",
+    );
     running.wait_until(|_| directory.read(".stdout").lines().count() > 2);
     let stderr = running.interrupt(SIGINT).exits_with(130).stderr;
 
     let (_, rest) = stderr.split_once("interrupted by SIGINT after ").expect(&stderr);
     let passed: u64 = rest.split(' ').next().unwrap().parse().unwrap();
     assert!(passed >= 2, "{stderr}");
-    let command =
-        format!("exec --seed {} --seeds {} --env PATH -- echo ran\n", 5 + passed, 90_000 - passed);
+    let command = format!(
+        "exec --seed {} --date 2030-01-31 --seeds {} --env PATH -- echo ran\n",
+        5 + passed,
+        90_000 - passed
+    );
     assert!(stderr.contains(&command), "{stderr}");
 }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{interrupt, low_level::text::count};
+use harness::{Date, interrupt, low_level::text::count};
 
 use super::{
     input::RecordedInput,
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     cli::arguments::Exec,
     exec::{
-        DEFAULT_SHRINK_TIME, Ending, job::Run, project::SAVE_DIRECTORY, schedule::Schedule,
+        DEFAULT_SHRINK_TIME, Ending, Output, job::Run, project::SAVE_DIRECTORY, schedule::Schedule,
         shrink::Shrinker,
     },
     text::shell_word,
@@ -32,11 +32,11 @@ pub(super) struct Failure<'a> {
 
 impl Failure<'_> {
     pub(super) fn report(&self, input: &RecordedInput) {
-        let seed = self.run.output.seed;
-        let ending = &self.run.output.ending;
+        let Output { seed, date, ending, .. } = &self.run.output;
         let place =
             self.program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
         remark(&format!("seed {seed} failed{place}: {ending}"));
+        remark(&describe_start(&self.run.output));
 
         // Each run of a command that exceeds a limit takes as long as that allows.
         let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
@@ -49,14 +49,15 @@ impl Failure<'_> {
             );
         }
 
+        let source = seed_flags(*seed, *date);
         if let Some(signal) = interrupt::received() {
-            let flags = format!("--seed {seed} --seeds 1{}", search_flags(self.arguments));
+            let flags = format!("{source} --seeds 1{}", search_flags(self.arguments));
             let command = self.repeating_command(&flags);
             remark(&format!("interrupted by {signal}; shrink it again with: {command}"));
         }
 
         let flag = if self.arguments.no_breakpoints { " --no-breakpoints" } else { "" };
-        let command = self.repeating_command(&format!("--seed {seed}{flag}"));
+        let command = self.repeating_command(&format!("{source}{flag}"));
         remark(&format!("repeat it with: {command}"));
     }
 
@@ -111,6 +112,20 @@ impl Failure<'_> {
     }
 }
 
+/// Names the time at which a run has started, which may be the cause of its failure.
+pub(super) fn describe_start(output: &Output) -> String {
+    let start = Date::describe_start(output.date, output.seed);
+    let cause =
+        if output.date.is_none() { ", as with every --seed that has no --date" } else { "" };
+    format!("its clock started at {start}{cause}")
+}
+
+/// Returns the flags that choose a seed, on any day.
+pub(super) fn seed_flags(seed: u64, date: Option<Date>) -> String {
+    let date = date.map(|date| format!(" --date {date}")).unwrap_or_default();
+    format!("--seed {seed}{date}")
+}
+
 /// Returns the flags that another search needs beside its seeds and its time, each after a space.
 pub(super) fn search_flags(arguments: &Exec) -> String {
     let mut flags = String::new();
@@ -127,6 +142,7 @@ pub(super) fn command_with(arguments: &Exec, only: Option<&str>, source: &str) -
     // Every field is named, so that a new flag cannot be dropped.
     let Exec {
         seed: _,
+        date: _,
         seeds: _,
         time: _,
         jobs: _,

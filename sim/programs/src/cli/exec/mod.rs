@@ -10,11 +10,11 @@ mod workers;
 
 use std::{cell::RefCell, io, process::ExitCode, rc::Rc};
 
-use harness::low_level::text::count;
+use harness::{Date, low_level::text::count};
 
 pub(super) use self::runner::run_as_hook;
 use self::{
-    failure::create_tagged_directory,
+    failure::{create_tagged_directory, describe_start},
     input::RecordedInput,
     printer::{BROKEN_PIPE, Printer, details, remark},
     runner::{NO_TEST, Tally},
@@ -35,9 +35,10 @@ use crate::{
 pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     // A mistake in these should not have to wait for a build.
     let seeds = seeds_of(arguments)?;
-    let schedule = match &arguments.stalls {
-        Some(path) => Schedule::read(path)?,
-        None => Schedule::of_seed(arguments.seed),
+    let saved = arguments.stalls.as_deref().map(Schedule::read).transpose()?;
+    let given_date = match (&saved, arguments.date) {
+        (None, None) => Date::from_environment().map_err(|error| error.to_string())?,
+        (_, date) => date,
     };
 
     // A command that runs in place must see the same directory as its repetition.
@@ -52,9 +53,16 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     }
     let suite = Suite::prepare(arguments)?;
 
+    // The default follows the build, which may create a certificate. A seed that is named without a date must repeat its run on any day.
+    let date = given_date.or_else(|| arguments.seed.is_none().then(Date::tomorrow));
+    let schedule = saved.unwrap_or_else(|| Schedule::of_seed(*seeds.start(), date));
+    if let Some(date) = schedule.date.filter(|_| arguments.verbose) {
+        remark(&format!("the date is {date}"));
+    }
+
     let is_search = arguments.seeds.is_some() || arguments.time.is_some();
     let code = if is_search {
-        search(arguments, &suite, seeds)?
+        search(arguments, &suite, seeds, date)?
     } else {
         suite.exit_code(&run_once(arguments, &suite, &schedule)?)
     };
@@ -106,6 +114,10 @@ fn report_run(arguments: &Exec, schedule: &Schedule, mut run: Run) {
     let ending = &run.output.ending;
     if !matches!(ending, Ending::Exited(_)) && *ending != BROKEN_PIPE {
         remark(&ending.to_string());
+    }
+
+    if arguments.seed.is_some() && schedule.date.is_none() && !ending.is_success() {
+        remark(&describe_start(&run.output));
     }
 
     let listed = schedule.stalls().len();

@@ -6,12 +6,13 @@ use std::{
 };
 
 use harness::{
+    Date,
     interrupt::{self, Signal},
     low_level::text::count,
 };
 
 use super::{
-    failure::{Failure, command_with, search_flags},
+    failure::{Failure, command_with, search_flags, seed_flags},
     input::RecordedInput,
     printer::{BROKEN_PIPE, Printer, remark},
     runner::{NO_TEST, Tally},
@@ -23,6 +24,7 @@ use crate::{
     exec::{
         Ending,
         job::{Observation, Run},
+        schedule::Schedule,
     },
     supervision::stall::Place,
 };
@@ -43,6 +45,7 @@ enum Outcome {
 struct Search<'a> {
     arguments: &'a Exec,
     suite: &'a Suite,
+    date: Option<Date>,
     input: RecordedInput,
     printer: Printer,
     started: Instant,
@@ -51,13 +54,12 @@ struct Search<'a> {
 }
 
 pub(super) fn seeds_of(arguments: &Exec) -> Result<RangeInclusive<u64>, String> {
+    let first = arguments.seed.unwrap_or(0);
     let last = match arguments.seeds {
-        Some(seeds) => {
-            arguments.seed.checked_add(seeds - 1).ok_or("the last seed must be below 2^64")?
-        }
+        Some(seeds) => first.checked_add(seeds - 1).ok_or("the last seed must be below 2^64")?,
         None => u64::MAX,
     };
-    Ok(arguments.seed..=last)
+    Ok(first..=last)
 }
 
 /// Runs seeds until one fails, and returns the exit code.
@@ -65,11 +67,13 @@ pub(super) fn search(
     arguments: &Exec,
     suite: &Suite,
     seeds: RangeInclusive<u64>,
+    date: Option<Date>,
 ) -> Result<u8, String> {
     let _signals = interrupt::catch_signals();
     let mut search = Search {
         arguments,
         suite,
+        date,
         input: RecordedInput::default(),
         printer: Printer::new(arguments.verbose, arguments.calls),
         started: Instant::now(),
@@ -163,7 +167,10 @@ impl Search<'_> {
         programs: &[Program],
     ) -> Result<Workers, String> {
         let jobs: Vec<_> = programs.iter().map(|program| program.job.clone()).collect();
-        let runs = seeds.flat_map(move |seed| jobs.clone().into_iter().map(move |job| (job, seed)));
+        let date = self.date;
+        let runs = seeds.flat_map(move |seed| {
+            jobs.clone().into_iter().map(move |job| (job, Schedule::of_seed(seed, date)))
+        });
 
         // A seed that runs ahead of a failure would leave its cores too.
         let cores = available_parallelism().map_or(1, NonZero::get) as u64;
@@ -194,7 +201,7 @@ impl Search<'_> {
     /// Prints the results so far, and the command that runs the seeds and the time that are left.
     fn report_interruption(&self, signal: Signal) {
         let Exec { seed, seeds, time, only, .. } = self.arguments;
-        let mut flags = format!("--seed {}", seed + self.passed);
+        let mut flags = seed_flags(seed.unwrap_or(0) + self.passed, self.date);
         flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - self.passed)));
         flags.extend(time.map(|limit| {
             format!(" --time {}s", limit.saturating_sub(self.started.elapsed()).as_secs().max(1))

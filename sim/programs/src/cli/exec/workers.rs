@@ -54,9 +54,9 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// Starts the runs, each of which is a job with a seed.
+    /// Starts the runs, each of which is a job with its schedule.
     pub(super) fn start(
-        runs: impl Iterator<Item = (Arc<Job>, u64)> + Clone + Send + 'static,
+        runs: impl Iterator<Item = (Arc<Job>, Schedule)> + Clone + Send + 'static,
         count: usize,
         observation: &Observation,
         input: &RecordedInput,
@@ -73,13 +73,10 @@ impl Workers {
             let input = input.clone();
 
             let work = move || {
-                for (job, seed) in own_runs {
-                    let run = job.run(
-                        &Schedule::of_seed(seed),
-                        &observation,
-                        input.open(),
-                        &mut |event| send(&sender, event),
-                    );
+                for (job, schedule) in own_runs {
+                    let run = job.run(&schedule, &observation, input.open(), &mut |event| {
+                        send(&sender, event)
+                    });
                     let has_passed = run.as_ref().is_ok_and(|run| run.output.ending.is_success());
                     if sender.send(Message::End(Box::new(run))).is_err() || !has_passed {
                         return;

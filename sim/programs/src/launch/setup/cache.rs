@@ -1,6 +1,6 @@
 //! The cache of prepared disks.
 //!
-//! An entry's inputs are the set-up's commands. Its content is a line of JSON and the bytes of the files. The JSON lists all that the
+//! An entry's inputs are the set-up's commands and its date. Its content is a line of JSON and the bytes of the files. The JSON lists all that the
 //! set-up has read from the host, so a change there is noticed too.
 
 use std::{

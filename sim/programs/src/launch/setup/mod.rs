@@ -1,4 +1,4 @@
-//! The set-up of a node's disk, which runs once for all runs.
+//! The set-up of a node's disk, which runs once for all runs of a date.
 //!
 //! It has a machine and a seed of its own, and every run starts from a copy of its result. So a run has the same event log
 //! whether that copy is new or comes from the cache.
@@ -39,7 +39,7 @@ use crate::{
 
 const MAX_SDK_BYTES: usize = 16 << 20;
 
-/// The prepared disks of a role, by a hash of their nodes and clusters.
+/// The prepared disks of a role, by a hash of their nodes, their clusters and the times of their set-ups.
 #[derive(Default)]
 pub(crate) struct Disks(Mutex<BTreeMap<u64, Result<Arc<PreparedDisk>, String>>>);
 
@@ -56,7 +56,8 @@ impl Disks {
         }
 
         let disk = machine.without_watchdog(|| {
-            let node = xxh3_64(format!("{:?}", (view.node, view.hosts, view.roles)).as_bytes());
+            let inputs = (view.node, view.hosts, view.roles, machine.preceding_time(TIME_LIMIT));
+            let node = xxh3_64(format!("{inputs:?}").as_bytes());
             let mut disks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             disks
                 .entry(node)
@@ -103,6 +104,7 @@ fn load_or_prepare(
         view.node,
         view.hosts,
         view.roles,
+        node.preceding_time(TIME_LIMIT),
         &launch.read_only,
         &launch.aliases,
         recipe.accepts_assertions,
