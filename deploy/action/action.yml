@@ -8,6 +8,8 @@ inputs:
     description: The number of seeds, of all shards together. By default the file sets it
   from:
     description: The first seed
+  date:
+    description: The day on which the runs start, as YYYY-MM-DD. Set it if shards may start on different days. By default the file sets it, or it is tomorrow
   time:
     description: Start no seed after this time, such as 10m. By default all of `seeds` run. A shard ignores it
   shard:
@@ -51,6 +53,7 @@ runs:
         INPUT_FILE: ${{ inputs.file }}
         INPUT_SEEDS: ${{ inputs.seeds }}
         INPUT_FROM: ${{ inputs.from }}
+        INPUT_DATE: ${{ inputs.date }}
         INPUT_TIME: ${{ inputs.time }}
         INPUT_SHARD: ${{ inputs.shard }}
         INPUT_MERGE: ${{ inputs.merge }}

@@ -37,6 +37,7 @@ case $INPUT_MERGE in
         ;;
     *) fail "the input 'merge' must be true or false" ;;
 esac
+[ -z "$INPUT_DATE" ] || set -- "$@" --date "$INPUT_DATE"
 [ -z "$INPUT_DIRECTORY" ] || set -- "$@" --directory "$INPUT_DIRECTORY"
 printf 'artifact=%s\nreports=%s\n' "$artifact" "$reports" >>"$GITHUB_OUTPUT"
 

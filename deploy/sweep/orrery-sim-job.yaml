@@ -35,6 +35,7 @@ spec:
           image: registry.example.com/your-test:COMMIT
           workingDir: /work
           command: ["sh", "-c"]
+          # Add --date YYYY-MM-DD if the pods may start on different days in UTC.
           # Kubernetes counts from 0, and shards count from 1.
           args:
             - |

@@ -5,6 +5,7 @@
 #     sbatch --array=1-16 slurm.sh DIRECTORY ./sim --seeds N
 #
 # Task I writes DIRECTORY/I.json. If it is requeued or submitted again, it continues from there.
+# The shards of orrery-sim need one date, so export ORRERY_SIM_DATE before sbatch if the tasks may start on different days.
 #
 #SBATCH --job-name=orrery-sweep
 #SBATCH --nodes=1
