@@ -38,6 +38,12 @@ pub fn simulator() -> &'static Path {
     &SIMULATOR
 }
 
+/// Returns the variable in which `.cargo/config.toml` sets the date of our tests, for a command whose environment is cleared.
+pub fn pinned_date() -> Option<(&'static str, String)> {
+    let name = "ORRERY_SIM_DATE";
+    Some((name, env::var(name).ok()?))
+}
+
 /// Returns a program, which is installed if it is missing. If that fails, reports the test as skipped.
 fn installed(program: &str) -> Option<PathBuf> {
     let install = match program {

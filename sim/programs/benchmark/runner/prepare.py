@@ -14,6 +14,8 @@ TEST_FILE = "test.toml"
 SEARCH_FILE = "search.toml"
 # A script that runs its arguments with the case's packages on the PATH.
 LAUNCHER = "env"
+# A measurement must run the same seeds on any day.
+DATE = "2026-03-10"
 
 
 @dataclass(frozen=True)
@@ -59,7 +61,7 @@ def read_test(case: Case) -> str:
 
 def write_launcher(file: Path, executables: list[Path], cache: Path) -> None:
     path = os.pathsep.join([*map(str, executables), SYSTEM_PATH])
-    variables = shlex.join([f"PATH={path}", f"ORRERY_SIM_CACHE={cache}"])
+    variables = shlex.join([f"PATH={path}", f"ORRERY_SIM_CACHE={cache}", f"ORRERY_SIM_DATE={DATE}"])
     update(file, f'#!/bin/sh\nexport {variables}\nexec "$@"\n')
     file.chmod(0o755)
 

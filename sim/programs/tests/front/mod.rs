@@ -12,6 +12,7 @@ pub(crate) mod command;
 mod config;
 mod costs;
 mod cpython;
+mod dates;
 mod debugging;
 mod examples;
 mod exec;

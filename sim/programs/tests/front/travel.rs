@@ -69,6 +69,7 @@ impl Checkout {
         let mut command = Command::new(self.machine.path("orrery-sim"));
         command.args(arguments.split(' ')).current_dir(&self.project).env_clear();
         command.env("HOME", &home).env("TZ", self.time_zone).env("ORRERY_SIM_IMAGES", "small.tar");
+        command.envs(crate::front::dates::pinned());
         command.env("PATH", format!("{}/bin:/usr/bin:/bin", home.display()));
 
         if let Some(user) = self.user {

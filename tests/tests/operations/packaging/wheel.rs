@@ -36,6 +36,7 @@ fn assert_tutorial_works(prefix: &Path) {
     let command = || {
         let mut command = Command::new(prefix.join("bin/orrery-sim"));
         command.current_dir(&directory).env_clear().env("PATH", "/usr/bin:/bin");
+        command.envs(tests::simulation::pinned_date());
         command
     };
     run(command().arg("init"));

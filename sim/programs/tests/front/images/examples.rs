@@ -33,6 +33,7 @@ fn command(directory: &Directory, arguments: &str) -> Command {
     let mut command = Command::new(directory.path("bin/orrery-sim"));
     command.args(arguments.split(' ')).current_dir(directory.path("")).uid(NOBODY).gid(NOBODY);
     command.env_clear().env("HOME", directory.path("")).env("PATH", directory.path("bin"));
+    command.envs(crate::front::dates::pinned());
     command
 }
 

@@ -156,6 +156,7 @@ PartitionName=sweeps Nodes=ALL Default=YES
         let mut command = Command::new(program(name).unwrap());
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", self.directory.path());
         command.env("SLURM_CONF", self.path("slurm.conf"));
+        command.envs(tests::simulation::pinned_date());
         command
     }
 
