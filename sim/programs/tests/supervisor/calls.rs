@@ -1,6 +1,6 @@
 //! Each case checks what Linux does. It runs on the real kernel, and under the supervisor.
 
-use super::probe::{Test, probe, require_support, run_for_real};
+use super::probe::{Test, executable, probe, require_support, run_for_real};
 
 macro_rules! cases {
     ($($case:ident),+ $(,)?) => {
@@ -78,6 +78,19 @@ cases!(
     longest_cycle_of_locks_is_found,
     other_waits_for_locks_are_not_deadlocks,
     names_are_any_bytes,
+    terminal_has_a_name_and_two_ends,
+    terminal_read_follows_its_minimum_and_time,
+    terminal_bounds_its_buffers,
+    terminal_signals_its_foreground,
+    terminal_stops_its_background,
+    signals_stop_and_continue_a_process,
+    proc_agrees_with_the_clocks,
+    proc_shows_init_and_zombies,
+    proc_follows_memory_and_waits,
+    limits_read_back_and_apply,
+    priorities_and_options_read_back,
+    flags_have_their_effect_or_fail,
+    missing_directory_is_the_first_error,
 );
 
 #[test]
@@ -101,7 +114,7 @@ fn wrapper_script_runs_other_programs() {
 #[test]
 fn refusals_are_reported_and_reach_nothing_real() {
     require_support!();
-    let target = std::path::Path::new("/usr/no-such-directory/file");
+    let target = std::path::Path::new("/usr/no-such-file");
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
 
@@ -109,12 +122,54 @@ fn refusals_are_reported_and_reach_nothing_real() {
     let program = probe("refusals").env("TARGET", target.to_str().unwrap()).env("PORT", port);
     let gaps = Test::of(program).repeats().join("\n");
 
-    for expected in
-        ["file, which is outside /data", "io_uring_setup", "10.0.0.99:1, which is outside"]
-    {
+    for expected in ["file, which is outside /data", "io_setup", "10.0.0.99:1, which is outside"] {
         assert!(gaps.contains(expected), "{gaps}");
     }
     assert!(listener.accept().is_err());
+}
+
+#[test]
+fn probes_for_optional_features_are_not_reported() {
+    require_support!();
+    assert_eq!(Test::of(probe("harmless_probes")).repeats(), [""; 0]);
+}
+
+#[test]
+fn options_without_their_effect_are_reported() {
+    require_support!();
+    let gaps = Test::of(probe("options_without_effect")).repeats().join("\n");
+    for expected in ["limit on address space", "SIGURG", "0x5420 on a terminal"] {
+        assert!(gaps.contains(expected), "{gaps}");
+    }
+}
+
+fn compare_terminal_sequences(count: u32) {
+    let mut real = std::process::Command::new(executable());
+    let real = real.arg("terminal_sequences").env("SEQUENCES", count.to_string()).output().unwrap();
+    assert!(real.status.success(), "{real:?}");
+
+    let command = programs::exec::Command::new(executable()).args(["terminal_sequences"]);
+    let simulated = command.env("SEQUENCES", count.to_string()).run(0).unwrap();
+
+    let [real, simulated] =
+        [real.stdout, simulated.stdout].map(|text| String::from_utf8(text).unwrap());
+    for (real, simulated) in real.lines().zip(simulated.lines()) {
+        assert_eq!(simulated, real);
+    }
+    assert_eq!(simulated.len(), real.len());
+}
+
+#[test]
+fn line_discipline_matches_the_real_kernel() {
+    require_support!();
+    compare_terminal_sequences(40);
+}
+
+#[test]
+#[ignore = "repeats `line_discipline_matches_the_real_kernel` at a larger size"]
+fn line_discipline_campaign() {
+    require_support!();
+    compare_terminal_sequences(2_000);
 }
 
 #[test]

@@ -14,6 +14,7 @@ use super::{
         ControlHeader, Ipv4Endpoint, Ipv4PacketInfo, Ipv6Endpoint, Ipv6PacketInfo, Linger,
         MessageHeader, Ucred,
     },
+    terminal::{Termios2, WindowSize},
     time::{Itimerspec, Itimerval},
 };
 
@@ -54,6 +55,8 @@ same_layout!(SemaphoreStatus, libc::semid_ds, operation_time = sem_otime, count 
 same_layout!(SemaphoreOperation, libc::sembuf, flags = sem_flg);
 same_layout!(SignalInfo, libc::siginfo_t, code = si_code);
 same_layout!(SignalfdInfo, libc::signalfd_siginfo, sender = ssi_pid, status = ssi_status);
+same_layout!(Termios2, libc::termios2, speeds = c_ispeed);
+same_layout!(WindowSize, libc::winsize, columns = ws_col);
 
 prefix_of!(MessageHeader, libc::msghdr, msg_flags);
 prefix_of!(Ipv4Endpoint, libc::sockaddr_in, sin_zero);

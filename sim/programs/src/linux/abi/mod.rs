@@ -17,10 +17,11 @@ mod netlink;
 mod process;
 mod signal;
 mod socket;
+mod terminal;
 mod time;
 
 pub(crate) use self::{
     argument::*, control::*, core_file::*, error::*, file::*, flags::*, inotify::*, ipc::*,
-    machine::*, netlink::*, process::*, signal::*, socket::*, time::*,
+    machine::*, netlink::*, process::*, signal::*, socket::*, terminal::*, time::*,
 };
 pub(crate) use crate::text::path::{is_utf8_path, path_bytes, path_text};

@@ -3,8 +3,9 @@
 use std::mem::offset_of;
 
 use libc::{
-    CLD_EXITED, CLD_KILLED, SI_QUEUE, SI_TIMER, SIG_DFL, SIG_IGN, SIGCHLD, SIGKILL, SIGSTOP,
-    WEXITSTATUS, WIFEXITED, WTERMSIG, c_int, sighandler_t,
+    CLD_CONTINUED, CLD_EXITED, CLD_KILLED, CLD_STOPPED, SI_QUEUE, SI_TIMER, SIG_DFL, SIG_IGN,
+    SIGCHLD, SIGCONT, SIGKILL, SIGSTOP, WEXITSTATUS, WIFEXITED, WIFSTOPPED, WSTOPSIG, WTERMSIG,
+    c_int, sighandler_t,
 };
 use zerocopy::{FromBytes, FromZeros as _, Immutable, IntoBytes};
 
@@ -21,6 +22,8 @@ pub(crate) const MAX_SIGNAL: c_int = 64;
 pub(crate) const SA_RESTORER: c_int = 0x0400_0000;
 /// The offset of the mask in the context that a handler gets.
 pub(crate) const SAVED_MASK_OFFSET: u64 = offset_of!(libc::ucontext_t, uc_sigmask) as u64;
+/// The wait status of a process that SIGCONT has continued.
+pub(crate) const CONTINUED_STATUS: c_int = 0xffff;
 
 /// A set of signals, in which signal n has bit n - 1.
 #[derive(Clone, Copy, Default, FromBytes, IntoBytes, Immutable)]
@@ -121,13 +124,15 @@ impl SignalInfo {
         }
     }
 
-    /// Returns the signal with which a parent learns of a child's end, given its wait status.
+    /// Returns the signal with which a parent learns that a child has ended, stopped or continued, given its wait status.
     pub(crate) fn of_child(child: Id, status: c_int) -> Self {
-        if WIFEXITED(status) {
-            Self { value: WEXITSTATUS(status) as u64, ..Self::new(SIGCHLD, CLD_EXITED, child) }
-        } else {
-            Self { value: WTERMSIG(status) as u64, ..Self::new(SIGCHLD, CLD_KILLED, child) }
-        }
+        let (code, value) = match status {
+            CONTINUED_STATUS => (CLD_CONTINUED, SIGCONT),
+            _ if WIFSTOPPED(status) => (CLD_STOPPED, WSTOPSIG(status)),
+            _ if WIFEXITED(status) => (CLD_EXITED, WEXITSTATUS(status)),
+            _ => (CLD_KILLED, WTERMSIG(status)),
+        };
+        Self { value: value as u64, ..Self::new(SIGCHLD, code, child) }
     }
 }
 

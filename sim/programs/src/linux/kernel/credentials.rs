@@ -30,6 +30,7 @@ pub(crate) enum Capability {
     Setgid = 6,
     Setuid = 7,
     Setpcap = 8,
+    Mknod = 27,
 }
 
 /// Which ids a call concerns. The calls on users and those on groups have the same rules.
@@ -89,6 +90,11 @@ impl Credentials {
             secure_bits: 0,
             has_no_new_privileges: false,
         }
+    }
+
+    /// Returns those of an init that is not part of the program.
+    pub(crate) fn of_init() -> Self {
+        Self { user: Ids::all(0), group: Ids::all(0), ..Self::of_host() }
     }
 
     /// Returns those of a container's process before its program is loaded.
@@ -183,6 +189,11 @@ impl Credentials {
     pub(crate) fn may_signal(&self, target: &Self) -> bool {
         let is_own = |id| id == target.user.real || id == target.user.saved;
         is_own(self.user.real) || is_own(self.user.effective) || self.has(Capability::Kill)
+    }
+
+    /// Returns whether it may change the priorities and the limits of a thread. No program has the capabilities for any other.
+    pub(crate) fn may_adjust(&self, target: &Self) -> bool {
+        [self.user.real, self.user.effective].contains(&target.user.real)
     }
 
     /// Returns those that follow the execution of a file, which may be setuid or setgid. No file has capabilities of its own.

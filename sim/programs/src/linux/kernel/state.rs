@@ -6,12 +6,12 @@ use std::{
 };
 
 use harness::guest::{Network, ROOT, Volume};
-use libc::CLOCK_MONOTONIC;
+use libc::{CLOCK_MONOTONIC, RLIMIT_FSIZE};
 
 use super::{
     clock::Clock,
     entropy::Entropy,
-    file::{fifo::Fifos, interface::Context},
+    file::{fifo::Fifos, interface::Context, terminal::pair::Terminals},
     fs::{
         claims::Claim,
         dentries::Dentries,
@@ -94,6 +94,7 @@ pub(crate) struct Kernel {
     pub(crate) watches: Watches,
     pub(crate) page_cache: PageCache,
     pub(crate) fifos: Fifos,
+    pub(crate) terminals: Terminals,
     pub(crate) machine: MachineState,
     pub(crate) locks: Locks,
     /// The claims on shared files that last until it stops.
@@ -145,6 +146,7 @@ impl Kernel {
             page_cache: PageCache::new(launch.seed, session.clone()),
             session,
             fifos: Fifos::default(),
+            terminals: Terminals::default(),
             machine,
             locks: Locks::default(),
             claims: Vec::new(),
@@ -167,6 +169,7 @@ impl Kernel {
         let mut context = Context {
             process: self.threads.process_id(),
             sender: self.threads.sender(),
+            max_file_bytes: self.threads.process().limits.soft(RLIMIT_FSIZE),
             signals: self.threads.pending(),
             page_cache: &self.page_cache,
             network: &mut self.network,

@@ -64,7 +64,7 @@ fn descriptor_calls() -> Vec<Row> {
         partial(
             Sysno::ioctl,
             descriptors::ioctl,
-            "Flags, unread bytes and interfaces. The only terminal is the file of assertions",
+            "Flags, unread bytes, interfaces and pseudo-terminals, but for their packet mode",
         )
         .shows(1, &IOCTL_REQUEST),
     ]
@@ -110,6 +110,7 @@ fn event_calls() -> Vec<Row> {
         emulated(Sysno::epoll_create, poll::epoll_create),
         emulated(Sysno::epoll_create1, poll::epoll_create1),
         emulated(Sysno::epoll_ctl, poll::epoll_ctl).shows(1, &[EPOLL_OPERATION]),
+        refused(Sysno::io_uring_setup, Errno::ENOSYS, OLDER_CALL).shows(0, &[INT, POINTER]),
         emulated(Sysno::inotify_init, inotify::inotify_init),
         emulated(Sysno::inotify_init1, inotify::inotify_init1),
         emulated(Sysno::inotify_add_watch, inotify::inotify_add_watch),
@@ -160,7 +161,8 @@ fn file_calls() -> Vec<Row> {
 }
 
 fn status_calls() -> Vec<Row> {
-    const NO_ATTRIBUTES: &str = "The disk has no extended attributes";
+    const NO_ATTRIBUTES: &str =
+        "Fails with EOPNOTSUPP, because the disk has no extended attributes";
     const NOT_STORED: &str =
         "Fails with EOPNOTSUPP, and is listed under `not checked` unless it sets an ACL";
 
@@ -191,20 +193,20 @@ fn status_calls() -> Vec<Row> {
         emulated(Sysno::utimes, attributes::utimes),
         emulated(Sysno::utimensat, attributes::utimensat),
         partial(Sysno::setxattr, attributes::setxattr, NOT_STORED),
-        partial(Sysno::lsetxattr, attributes::setxattr, NOT_STORED),
+        partial(Sysno::lsetxattr, attributes::lsetxattr, NOT_STORED),
         partial(Sysno::fsetxattr, attributes::fsetxattr, NOT_STORED),
-        refused(Sysno::getxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
-            .shows(0, &[PATH, PATH, POINTER, SIZE]),
-        refused(Sysno::lgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
-            .shows(0, &[PATH, PATH, POINTER, SIZE]),
-        refused(Sysno::fgetxattr, Errno::ENOTSUP, NO_ATTRIBUTES)
-            .shows(0, &[FD, PATH, POINTER, SIZE]),
-        refused(Sysno::listxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
-        refused(Sysno::llistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, POINTER, SIZE]),
-        refused(Sysno::flistxattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, POINTER, SIZE]),
-        refused(Sysno::removexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
-        refused(Sysno::lremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[PATH, PATH]),
-        refused(Sysno::fremovexattr, Errno::ENOTSUP, NO_ATTRIBUTES).shows(0, &[FD, PATH]),
+        partial(Sysno::getxattr, attributes::getxattr, NO_ATTRIBUTES)
+            .shows(1, &[PATH, POINTER, SIZE]),
+        partial(Sysno::lgetxattr, attributes::lgetxattr, NO_ATTRIBUTES)
+            .shows(1, &[PATH, POINTER, SIZE]),
+        partial(Sysno::fgetxattr, attributes::fgetxattr, NO_ATTRIBUTES)
+            .shows(1, &[PATH, POINTER, SIZE]),
+        partial(Sysno::listxattr, attributes::getxattr, NO_ATTRIBUTES).shows(1, &[POINTER, SIZE]),
+        partial(Sysno::llistxattr, attributes::lgetxattr, NO_ATTRIBUTES).shows(1, &[POINTER, SIZE]),
+        partial(Sysno::flistxattr, attributes::fgetxattr, NO_ATTRIBUTES).shows(1, &[POINTER, SIZE]),
+        partial(Sysno::removexattr, attributes::getxattr, NO_ATTRIBUTES).shows(1, &[PATH]),
+        partial(Sysno::lremovexattr, attributes::lgetxattr, NO_ATTRIBUTES).shows(1, &[PATH]),
+        partial(Sysno::fremovexattr, attributes::fgetxattr, NO_ATTRIBUTES).shows(1, &[PATH]),
     ]
 }
 
@@ -309,7 +311,7 @@ fn process_calls() -> Vec<Row> {
         partial(
             Sysno::prctl,
             process::prctl,
-            "The thread's name, the parent's death signal, subreapers and capabilities",
+            "The thread's name, the parent's death signal, subreapers and capabilities. Timer slack, dumps and huge pages only read back",
         )
         .shows(0, &PRCTL_OPTION),
         partial(Sysno::futex, futex::futex, "No priority inheritance, and no FUTEX_WAKE_OP")
@@ -331,17 +333,17 @@ fn process_calls() -> Vec<Row> {
         partial(Sysno::sched_setaffinity, scheduling::sched_setaffinity, SEEDED),
         partial(Sysno::sched_setscheduler, scheduling::sched_setscheduler, SEEDED),
         partial(Sysno::setpriority, scheduling::setpriority, SEEDED),
-        ignored(Sysno::ioprio_set, "The disk has no queue").shows(0, &[INT, INT, INT]),
+        emulated(Sysno::ioprio_get, scheduling::ioprio_get),
+        partial(Sysno::ioprio_set, scheduling::ioprio_set, "It only reads back, because the disk has no queue"),
     ]
 }
 
 fn signal_calls() -> Vec<Row> {
     vec![
-        partial(Sysno::kill, signal::kill, "No signal stops a process").shows(1, &[SIGNAL]),
-        partial(Sysno::tkill, signal::tkill, "No signal stops a process").shows(1, &[SIGNAL]),
-        partial(Sysno::tgkill, signal::tgkill, "No signal stops a process").shows(2, &[SIGNAL]),
-        partial(Sysno::pidfd_send_signal, signal::pidfd_send_signal, "No signal stops a process")
-            .shows(1, &[SIGNAL]),
+        emulated(Sysno::kill, signal::kill).shows(1, &[SIGNAL]),
+        emulated(Sysno::tkill, signal::tkill).shows(1, &[SIGNAL]),
+        emulated(Sysno::tgkill, signal::tgkill).shows(2, &[SIGNAL]),
+        emulated(Sysno::pidfd_send_signal, signal::pidfd_send_signal).shows(1, &[SIGNAL]),
         emulated(Sysno::rt_sigqueueinfo, signal::rt_sigqueueinfo).shows(1, &[SIGNAL]),
         emulated(Sysno::rt_tgsigqueueinfo, signal::rt_tgsigqueueinfo).shows(2, &[SIGNAL]),
         emulated(Sysno::rt_sigaction, signal::rt_sigaction).shows(0, &[SIGNAL]).shows(3, &[SIZE]),
@@ -389,7 +391,7 @@ fn time_calls() -> Vec<Row> {
 }
 
 fn system_calls() -> Vec<Row> {
-    const LIMITS: &str = "Only the limit on descriptors is enforced";
+    const LIMITS: &str = "Those on memory, CPU time and pending signals are listed under `not checked`. The stack stays at 8 MiB";
 
     vec![
         emulated(Sysno::getpid, identity::getpid),

@@ -80,7 +80,7 @@ CASE(late_failure) {
 
 CASE(refusals) {
     FAILS(creat(getenv("TARGET"), 0666), EROFS);
-    FAILS(syscall(SYS_io_uring_setup, 1, NULL), ENOSYS);
+    FAILS(syscall(SYS_io_setup, 1, NULL), ENOSYS);
     FAILS(connected_to(address_of("127.0.0.1", getenv("PORT")), SOCK_STREAM), ECONNREFUSED);
     FAILS(connected_to(address_of("10.0.0.99", "1"), SOCK_STREAM), ENETUNREACH);
 }

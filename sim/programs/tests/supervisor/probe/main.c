@@ -100,6 +100,8 @@ static int events_of(int fd, short events, int timeout) {
 #include "thread_attributes.c"
 #include "deadlocks.c"
 #include "raw_names.c"
+#include "terminals.c"
+#include "process_state.c"
 
 int main(int count, char **arguments) {
     setvbuf(stdout, NULL, _IOLBF, 0);

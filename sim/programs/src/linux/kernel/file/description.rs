@@ -159,7 +159,13 @@ impl Description {
             return Err(Errno::ESPIPE);
         }
 
-        let bytes = self.file.borrow_mut().read(context, at, limit)?;
+        let bytes = if self.flags().contains(OFlag::O_NOATIME)
+            && let Some(file) = self.downcast::<OwnFile>()
+        {
+            context.page_cache.read(&file, at, limit).map_err(errno_of)?
+        } else {
+            self.file.borrow_mut().read(context, at, limit)?
+        };
         if offset.is_none() && is_seekable {
             self.set_offset(at + bytes.len() as u64);
         }
@@ -187,7 +193,7 @@ impl Description {
         &self,
         context: &mut Context<'_>,
         offset: Option<u64>,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
     ) -> Result<usize, Errno> {
         let Some(file) = self.own_file().filter(|_| !bytes.is_empty()) else {
             return self.file.borrow_mut().write(context, 0, bytes);
@@ -200,6 +206,11 @@ impl Description {
         } else {
             check_offset(offset.unwrap_or(self.offset()))?
         };
+        match context.max_file_bytes.saturating_sub(at) {
+            0 => return context.exceed_file_limit(),
+            allowed => bytes.truncate(allowed as usize),
+        }
+
         let count = self.file.borrow_mut().write(context, at, bytes)?;
         if offset.is_none() {
             self.set_offset(at + count as u64);

@@ -13,6 +13,7 @@ use crate::linux::{
 pub(crate) enum Device {
     Null,
     Zero,
+    Full,
     Random,
     /// The program's standard output and standard error.
     Log,
@@ -34,14 +35,16 @@ impl File for Device {
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {
         Ok(match self {
             Self::Null | Self::Log => Vec::new(),
-            Self::Zero => vec![0; limit],
+            Self::Zero | Self::Full => vec![0; limit],
             Self::Random => context.entropy.bytes(limit),
         })
     }
 
     fn write(&mut self, context: &mut Context<'_>, _: u64, bytes: Vec<u8>) -> Result<usize, Errno> {
-        if *self == Self::Log {
-            context.recorder.log(&bytes)?;
+        match self {
+            Self::Log => context.recorder.log(&bytes)?,
+            Self::Full => return Err(Errno::ENOSPC),
+            Self::Null | Self::Zero | Self::Random => {}
         }
         Ok(bytes.len())
     }

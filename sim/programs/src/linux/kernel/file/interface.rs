@@ -2,10 +2,11 @@
 
 use std::any::Any;
 
+use libc::{SI_USER, SIGXFSZ};
 use nix::errno::Errno;
 
 use crate::linux::{
-    abi::{Id, SignalSet, Ucred},
+    abi::{Id, SignalInfo, SignalSet, Ucred},
     kernel::{
         channel::SharedChannel,
         entropy::Entropy,
@@ -25,6 +26,8 @@ pub(crate) const MAX_CHUNK_BYTES: usize = 256 << 10;
 pub(crate) struct Context<'a> {
     pub(crate) process: Id,
     pub(crate) sender: Ucred,
+    /// The offset at which the process's `RLIMIT_FSIZE` ends a write.
+    pub(crate) max_file_bytes: u64,
     pub(crate) signals: PendingSignals<'a>,
     pub(crate) page_cache: &'a PageCache,
     pub(crate) network: &'a mut NetworkStack,
@@ -32,6 +35,14 @@ pub(crate) struct Context<'a> {
     pub(crate) recorder: &'a mut Recorder,
     /// A file sets this after a change for which another thread may wait.
     pub(crate) wakes_waiters: bool,
+}
+
+impl Context<'_> {
+    /// Fails a call that would take a file beyond the process's limit, with the signal that goes with that.
+    pub(crate) fn exceed_file_limit<T>(&mut self) -> Result<T, Errno> {
+        self.signals.of_thread.push(SignalInfo::new(SIGXFSZ, SI_USER, self.process));
+        Err(Errno::EFBIG)
+    }
 }
 
 #[derive(Clone, Copy)]

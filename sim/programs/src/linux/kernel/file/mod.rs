@@ -14,5 +14,6 @@ pub(crate) mod regular;
 pub(crate) mod sdk_output;
 pub(crate) mod signalfd;
 pub(crate) mod standard_stream;
+pub(crate) mod terminal;
 pub(crate) mod thread_name;
 pub(crate) mod timerfd;

@@ -119,13 +119,9 @@ impl Mounts {
         self.mapped_paths.insert(real_path.into(), file.absolute().unwrap_or_default());
     }
 
-    /// Replaces the host's paths in the `maps` of a process.
-    pub(crate) fn translate_mappings(&self, maps: &str) -> String {
-        let translate = |line: &str| {
-            let (fields, path) = line.split_at(line.find('/').unwrap_or(line.len()));
-            format!("{fields}{}\n", self.mapped_paths.get(path).map_or(path, String::as_str))
-        };
-        maps.lines().map(translate).collect()
+    /// Returns the path in the container of a file of the host that has been mapped, or else the path as it is.
+    pub(crate) fn mapped_path<'a>(&'a self, real_path: &'a str) -> &'a str {
+        self.mapped_paths.get(real_path).map_or(real_path, String::as_str)
     }
 
     /// Iterates over the path, the type and the options of each mount.

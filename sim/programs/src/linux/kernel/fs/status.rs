@@ -41,6 +41,8 @@ pub(crate) struct Status {
     links: u64,
     mode: mode_t,
     owner: Owner,
+    /// The number of the device that it stands for, or zero.
+    special_device: u64,
     length: u64,
     times: InodeTimes,
 }
@@ -70,6 +72,7 @@ impl Status {
             links: status.links,
             mode: kind | status.mode,
             owner: volume.owner(status).unwrap_or(USER),
+            special_device: 0,
             length: match &status.kind {
                 InodeKind::Directory => BLOCK_BYTES,
                 InodeKind::Symlink(target) => path_bytes(target).len() as u64,
@@ -100,6 +103,7 @@ impl Status {
             links: 1,
             mode: status.mode,
             owner: (0, 0),
+            special_device: 0,
             length: if is_directory { BLOCK_BYTES } else { status.length },
             times,
         }
@@ -121,9 +125,14 @@ impl Status {
             links: 1,
             mode,
             owner: USER,
+            special_device: 0,
             length: length as u64,
             times: InodeTimes::default(),
         }
+    }
+
+    pub(crate) fn of_device(self, special_device: u64) -> Self {
+        Self { special_device, ..self }
     }
 
     /// Describes a file that has no type, such as an eventfd.
@@ -189,6 +198,7 @@ impl Status {
             mode: self.mode,
             user: self.owner.0,
             group: self.owner.1,
+            special_device: self.special_device,
             length: self.length,
             block_bytes: BLOCK_BYTES,
             sectors: self.length.div_ceil(SECTOR_BYTES),

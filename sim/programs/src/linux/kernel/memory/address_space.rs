@@ -1,10 +1,11 @@
 //! The supervisor's view of the memory of one process.
 
-use std::ops::Range;
+use std::{cell::Cell, collections::BTreeMap, ops::Range, rc::Rc};
 
 use libc::{c_int, clockid_t};
 use nix::errno::Errno;
 
+use super::usage::Usage;
 use crate::linux::{
     abi::PAGE_BYTES,
     kernel::{
@@ -63,6 +64,10 @@ impl SharedRange {
 pub(crate) struct AddressSpace {
     program: LoadedProgram,
     shared: Vec<SharedRange>,
+    /// The end and the path of each mapping of the node's own files, by its start. The real kernel knows only their copies.
+    paths: BTreeMap<u64, (u64, Rc<str>)>,
+    /// The most bytes that `/proc` has shown as mapped, and as resident.
+    peak_usage: Cell<(u64, u64)>,
     /// Whether it has the filter that traps `mprotect`, which a fork and a new program keep.
     traps_write_access: bool,
     list_bytes: u64,
@@ -85,6 +90,8 @@ impl AddressSpace {
     pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
         self.program = program;
         self.shared.clear();
+        self.paths.clear();
+        self.peak_usage.take();
         self.published = None;
     }
 
@@ -116,6 +123,29 @@ impl AddressSpace {
             self.shared.extend(old.within(&(addresses.end..u64::MAX)));
         }
         self.shared.extend(shared.map(|start| SharedRange { addresses, start }));
+    }
+
+    /// Notes that some addresses map the file with this path from now on, or none.
+    pub(crate) fn set_path(&mut self, addresses: Range<u64>, path: Option<&str>) {
+        let covered = self.paths.extract_if(addresses.clone(), |_, (end, _)| *end <= addresses.end);
+        covered.for_each(drop);
+        self.paths.extend(path.map(|path| (addresses.start, (addresses.end, path.into()))));
+    }
+
+    pub(crate) fn path_at(&self, address: u64) -> Option<&str> {
+        let mut earlier = self.paths.range(..=address).rev();
+        earlier.find(|(_, (end, _))| address < *end).map(|(_, (_, path))| &**path)
+    }
+
+    pub(crate) fn note_usage(&self, usage: Usage) {
+        self.peak_usage.update(|(mapped, resident)| {
+            (mapped.max(usage.mapped_bytes), resident.max(usage.resident_bytes()))
+        });
+    }
+
+    /// Returns the most bytes that have been noted as mapped, and as resident.
+    pub(crate) fn peak_usage(&self) -> (u64, u64) {
+        self.peak_usage.get()
     }
 
     /// Returns the parts of the shared mappings that lie within some addresses.

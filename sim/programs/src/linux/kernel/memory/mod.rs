@@ -3,3 +3,4 @@
 pub(crate) mod address_space;
 pub(crate) mod limit;
 pub(crate) mod page_cache;
+pub(crate) mod usage;

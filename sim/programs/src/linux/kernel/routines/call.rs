@@ -2,6 +2,7 @@
 
 use libc::EINTR;
 use nix::errno::Errno;
+use syscalls::Sysno;
 
 use crate::linux::{
     abi::{Argument as _, Fd, Id, MsgFlags, OFlag, SaFlags, SignalSet, Timespec, UserPtr},
@@ -13,6 +14,15 @@ use crate::linux::{
     },
     platform::Cause,
 };
+
+/// The calls whose wait ends with `EINTR` once a stopped process continues, by signal(7).
+const ENDED_BY_STOP: [Sysno; 5] = [
+    Sysno::epoll_wait,
+    Sysno::epoll_pwait,
+    Sysno::semop,
+    Sysno::semtimedop,
+    Sysno::rt_sigtimedwait,
+];
 
 /// The way in which an attempt at a call ends, unless it fails.
 pub(crate) enum Reply {
@@ -87,6 +97,8 @@ impl Kernel {
             return unfinished;
         }
 
+        // The part that has been written to a terminal may hold a key that sends a signal.
+        self.apply_terminal_events();
         self.hold_first_argument();
         self.wait(Wait::Change, description.file().timeout(direction), unfinished)
     }
@@ -123,6 +135,7 @@ impl Kernel {
             self.trace_result(id, Some(result));
             self.threads.end_call(id, result, is_poll);
         }
+        self.apply_terminal_events();
     }
 
     /// Ends the call in which a thread has waited.
@@ -150,7 +163,9 @@ impl Kernel {
             return false;
         }
 
-        let Some(delivery) = self.threads.accept_signal(&mut self.recorder) else { return false };
+        let Some(delivery) = self.threads.accept_signal(&mut self.recorder) else {
+            return self.interrupt_by_stop();
+        };
         let restarts =
             is_restartable && delivery.action.has_flag(SaFlags::SA_RESTART) && deadline.is_none();
 
@@ -168,6 +183,23 @@ impl Kernel {
         }
 
         self.deliver(&delivery, Cause::Sent);
+        self.apply_terminal_events();
         true
+    }
+
+    /// Returns whether the current thread has stopped, or an earlier stop ends its call.
+    fn interrupt_by_stop(&mut self) -> bool {
+        let thread = self.threads.thread();
+        if thread.is_stopped() {
+            return true;
+        }
+
+        let number = thread.tracee.call().number;
+        let ends =
+            thread.progress.was_stopped && ENDED_BY_STOP.iter().any(|call| *call as u64 == number);
+        if ends {
+            self.end_wait(self.threads.thread_id(), -i64::from(EINTR));
+        }
+        ends
     }
 }

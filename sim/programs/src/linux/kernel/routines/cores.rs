@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use libc::{
-    SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGSYS, SIGTRAP, SIGXCPU, SIGXFSZ, c_int,
+    RLIMIT_CORE, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGSYS, SIGTRAP, SIGXCPU,
+    SIGXFSZ, c_int,
 };
 
 use crate::{
@@ -29,9 +30,16 @@ impl Kernel {
 
     /// Writes the core of the current process, which must end next, if the run and the signal call for that.
     pub(super) fn dump_core(&mut self, signal: FatalSignal) {
-        if DUMPING_SIGNALS.contains(&signal.info.number)
-            && let Some(prefix) =
-                self.recorder.next_core_prefix(self.threads.process_id() == self.threads.first_id())
+        if !DUMPING_SIGNALS.contains(&signal.info.number) {
+            return;
+        }
+
+        let process = self.threads.process();
+        if process.is_dumpable && process.limits.soft(RLIMIT_CORE) > 0 {
+            self.recorder.report("has raised its limit on core files, but gets none");
+        }
+        if let Some(prefix) =
+            self.recorder.next_core_prefix(self.threads.process_id() == self.threads.first_id())
         {
             let core = self.write_core(prefix, self.threads.process_id(), Some(signal));
             self.recorder.record_core(core);

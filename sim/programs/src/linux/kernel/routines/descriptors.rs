@@ -86,6 +86,8 @@ impl Kernel {
 
         // If this was the last descriptor, the other end of a pipe or a waiter for a lock can go on.
         self.threads.notify();
+        drop(descriptor);
+        self.apply_terminal_events();
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ impl Kernel {
             }
         }
 
-        if !self.stall_after_call() {
+        if !self.threads.thread().is_stopped() && !self.stall_after_call() {
             self.run_own_code();
         }
     }

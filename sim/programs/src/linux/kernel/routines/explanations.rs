@@ -230,6 +230,9 @@ impl Kernel {
     fn describe_wait(&self, id: Id) -> String {
         let thread = self.existing_thread(id);
         let call = thread.tracee.call();
+        if thread.is_stopped() {
+            return "is stopped by a signal, and waits for SIGCONT".into();
+        }
         if !thread.is_waiting() {
             return "is runnable".into();
         }

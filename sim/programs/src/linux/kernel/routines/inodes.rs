@@ -30,8 +30,14 @@ impl Kernel {
                 self.watches.follow_copies(|original| self.namespace.copy_of(original));
                 copy
             }
-            Location::Host(path) => self.refuse_change(&path),
-            Location::System(path) => self.refuse_change(&without_numbers(&path)),
+            Location::Host(ref path) => {
+                self.check_directory_of(&location)?;
+                self.refuse_change(path)
+            }
+            Location::System(ref path) => {
+                self.check_directory_of(&location)?;
+                self.refuse_change(&without_numbers(path))
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! The loading of programs, and the exits and signals that end processes.
 
-use libc::{SI_KERNEL, SIGKILL, SIGSEGV, c_int};
+use libc::{CLOCK_BOOTTIME, SI_KERNEL, SIGKILL, SIGSEGV, c_int};
 use nix::errno::Errno;
 
 use super::loading::set_ids;
@@ -44,6 +44,7 @@ impl Kernel {
                 .report("this processor cannot trap CPUID, so a program may find and use RDRAND");
         }
         process.replace_program(program);
+        process.started.get_or_insert(self.clock.read(CLOCK_BOOTTIME));
 
         for fd in process.descriptors.select(|_, descriptor| descriptor.closes_on_exec) {
             self.close(fd)?;
@@ -65,6 +66,7 @@ impl Kernel {
         self.machine.semaphores.undo(Some(id));
         self.locks.release(id, None);
         self.release_vfork_parent(id);
+        self.apply_terminal_events();
         self.threads.notify();
 
         for (target, info) in signals {

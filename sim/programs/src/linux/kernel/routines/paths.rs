@@ -161,6 +161,19 @@ impl Kernel {
         Ok(location)
     }
 
+    /// Requires the directory that holds a location. Linux finds that first, so its errors come before all others of a change.
+    pub(crate) fn check_directory_of(&mut self, location: &Location) -> Result<(), Errno> {
+        let path = location.absolute();
+        let parent = &path[..path.rfind('/').unwrap_or(0)];
+
+        // Most directories of these are not made up, although Linux has them.
+        if ["/proc", "/sys"].iter().any(|top| within(parent, top).is_some()) {
+            return Ok(());
+        }
+        let status = self.status_at(&self.location_of(parent))?;
+        if status.kind() == S_IFDIR { Ok(()) } else { Err(Errno::ENOTDIR) }
+    }
+
     /// Returns the target of a symbolic link, or `None` for anything else.
     pub(crate) fn link_target(&mut self, location: &Location) -> Option<String> {
         match location {
@@ -195,21 +208,24 @@ impl Kernel {
         let status = match self.system_file(path).ok_or(Errno::ENOENT)? {
             SystemFile::Text(text) => made_up(S_IFREG | 0o444, text.len()),
             SystemFile::ThreadName(_, text) => made_up(S_IFREG | 0o644, text.len()),
+            SystemFile::ProcessText(_) => made_up(S_IFREG | 0o444, 0),
+            SystemFile::Forbidden => return Err(Errno::EACCES),
+            SystemFile::Terminal(node) => return Ok(self.terminal_status(node)),
             SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
             SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
             SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
             SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
             SystemFile::Descriptor(description) => return self.status_of(&description),
         }?;
-        Ok(self.owner_in_container(path).map_or(status, |owner| status.or_owned_by(owner)))
+        Ok(self.owner_of_made_up(path).map_or(status, |owner| status.or_owned_by(owner)))
     }
 
-    /// Returns the owner of a container's made-up file: the user of its process, or else root.
-    fn owner_in_container(&self, path: &str) -> Option<Owner> {
-        self.namespace.mounts()?;
+    /// Returns the owner of a made-up file: the user of its process, or else in a container root.
+    fn owner_of_made_up(&self, path: &str) -> Option<Owner> {
         let id = within(path, "/proc").and_then(|rest| rest.split('/').next()?.parse().ok());
-        let thread = id.and_then(|id| self.threads.find_thread(id));
-        Some(thread.map_or((0, 0), |thread| thread.attributes.credentials.owner()))
+        let attributes = id.and_then(|id| self.threads.attributes_of(id));
+        let of_process = attributes.map(|attributes| attributes.credentials.owner());
+        of_process.or(self.namespace.mounts().map(|_| (0, 0)))
     }
 
     /// Describes an open file. A stream belongs to whoever asks.

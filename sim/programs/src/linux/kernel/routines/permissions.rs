@@ -1,6 +1,6 @@
 //! What the current thread may do with a file or a process.
 
-use libc::{S_IFDIR, S_IFREG, S_ISGID, S_ISUID, S_ISVTX, S_IXGRP};
+use libc::{S_IFDIR, S_IFREG, S_ISGID, S_ISUID, S_ISVTX, S_IXGRP, SIGCONT, c_int};
 use nix::errno::Errno;
 
 use crate::linux::{
@@ -85,14 +85,27 @@ impl Kernel {
         if is_kept { Ok(()) } else { clear_set_ids(file) }
     }
 
-    /// Requires that a process may get the current one's signals.
-    pub(crate) fn check_signal(&mut self, process: Id) -> Result<(), Errno> {
+    /// Requires that a process may get a signal of the current one. A shell may continue any job of its session.
+    pub(crate) fn check_signal(&mut self, process: Id, number: c_int) -> Result<(), Errno> {
+        let session = self.threads.process().session;
+        let target = self.threads.find_process(process);
+        if number == SIGCONT && target.is_some_and(|target| target.session == session) {
+            return Ok(());
+        }
+
         let own = self.credentials();
         let thread = self.threads.threads_of(process).first().copied();
         match thread.and_then(|id| self.threads.find_thread(id)) {
             Some(target) if !own.may_signal(&target.attributes.credentials) => Err(Errno::EPERM),
             _ => Ok(()),
         }
+    }
+
+    /// Requires that the current thread may change the priorities and the limits of a thread or a process.
+    pub(crate) fn check_adjustment(&mut self, id: Id) -> Result<(), Errno> {
+        let own = self.credentials();
+        let target = self.threads.attributes_of(id).ok_or(Errno::ESRCH)?;
+        if own.may_adjust(&target.credentials) { Ok(()) } else { Err(Errno::EPERM) }
     }
 }
 

@@ -3,19 +3,21 @@
 use std::rc::Rc;
 
 use harness::guest::ROOT;
-use libc::{CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_REALTIME};
+use libc::{CLOCK_BOOTTIME, CLOCK_REALTIME};
 use zerocopy::IntoBytes as _;
 
+use super::process_files::ProcessText;
 use crate::{
     linux::{
         abi::{
-            Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES, MAX_INOTIFY_WATCHES,
-            SECOND_NS, USER_ID,
+            CLOCK_TICK_NS, Id, MAX_DESCRIPTORS, MAX_INOTIFY_EVENTS, MAX_INOTIFY_INSTANCES,
+            MAX_INOTIFY_WATCHES, SECOND_NS, USER_ID,
         },
         kernel::{
-            file::{description::Description, device::Device},
+            file::{description::Description, device::Device, terminal::end::TerminalNode},
             fs::{location::within, namespace::SDK_LIBRARY},
             state::Kernel,
+            threads::thread::Thread,
         },
     },
     supervision::{SDK_FILE, USER, USER_PROGRAMS},
@@ -25,26 +27,35 @@ use crate::{
 /// missing.
 const OPTIONAL_NAMES: [&str; 14] = [
     "attr",
-    "cgroup",
     "cgroups",
     "coredump_filter",
     "crypto",
+    "ctty",
     "fd",
     "io",
     "loginuid",
     "numa_maps",
     "pressure",
-    "smaps",
-    "smaps_rollup",
     "task",
+    "version_signature",
+    "wchan",
     "xen",
+];
+
+const DEVICE_NAMES: [&str; 13] = [
+    "fd", "full", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout", "tty",
+    "urandom", "zero",
 ];
 
 pub(crate) enum SystemFile {
     Text(String),
+    ProcessText(ProcessText),
     Directory(Vec<String>),
     Link(String),
     Device(Device),
+    Terminal(TerminalNode),
+    /// A file of another user's process.
+    Forbidden,
     SdkOutput,
     /// The `comm` of a thread, with its present contents.
     ThreadName(Id, String),
@@ -75,7 +86,11 @@ fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
     let for_each_core = |line: fn(u64) -> String| (0..cores).map(line).collect::<String>();
 
     Some(SystemFile::Text(match path {
-        "/dev" => return Some(directory(["fd", "null", "random", "shm", "urandom", "zero"])),
+        "/dev" => return Some(directory(DEVICE_NAMES)),
+        "/dev/ptmx" => return Some(SystemFile::Terminal(TerminalNode::Multiplexer)),
+        "/dev/pts/ptmx" => return Some(SystemFile::Link("../ptmx".into())),
+        "/dev/tty" => return Some(SystemFile::Terminal(TerminalNode::Controlling)),
+        "/dev/full" => return Some(SystemFile::Device(Device::Full)),
         "/dev/null" => return Some(SystemFile::Device(Device::Null)),
         "/dev/zero" => return Some(SystemFile::Device(Device::Zero)),
         "/dev/random" | "/dev/urandom" => return Some(SystemFile::Device(Device::Random)),
@@ -109,8 +124,15 @@ fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
 
         "/proc/meminfo" => format!(
             "MemTotal: {memory_kib} kB\nMemFree: {free_kib} kB\nMemAvailable: {free_kib} kB\nBuffers: 0 kB\nCached: 0 kB\n\
-             SwapTotal: 0 kB\nSwapFree: 0 kB\n"
+             SwapCached: 0 kB\nActive: {free_kib} kB\nInactive: 0 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\nShmem: 0 kB\n\
+             Slab: 0 kB\nSReclaimable: 0 kB\n"
         ),
+        "/proc/vmstat" => "pgpgin 0\npgpgout 0\npswpin 0\npswpout 0\n".into(),
+        "/proc/tty/drivers" => {
+            "/dev/tty /dev/tty 5 0 system:/dev/tty\n/dev/ptmx /dev/ptmx 5 2 system\n\
+             pty_slave /dev/pts 136 0-1048575 pty:slave\n"
+                .into()
+        }
         "/proc/loadavg" => "0.00 0.00 0.00 1/1 1\n".into(),
         "/proc/version" => "Linux version 6.1.0\n".into(),
         "/proc/net/if_inet6" => "00000000000000000000000000000001 01 80 10 80       lo\n".into(),
@@ -160,7 +182,8 @@ impl Kernel {
                 text(format!("{}\n", self.network.hosts().own_name()))
             }
             "/etc/machine-id" => text(format!("{:032x}\n", self.network.hosts().own())),
-            "/proc" => Some(directory(self.threads.process_ids())),
+            "/proc" => Some(directory(self.threads.visible_ids())),
+            "/dev/pts" => Some(directory(self.terminals.indexes())),
             "/proc/sys/kernel/random/uuid" => text(uuid(&self.entropy.bytes(16))),
             "/proc/sys/kernel/random/boot_id" => text(uuid([self.machine.boot_id; 2].as_bytes())),
             "/proc/thread-self" => {
@@ -169,21 +192,23 @@ impl Kernel {
                 Some(SystemFile::Link(path))
             }
             "/proc/self" => Some(SystemFile::Link(self.threads.process_id().to_string())),
-            "/proc/stat" => {
-                let count = self.threads.cores();
-                let cores: String =
-                    (0..count).map(|core| format!("cpu{core} 0 0 0 1 0 0 0 0 0 0\n")).collect();
-                let boot =
-                    self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME))
-                        / SECOND_NS;
-                text(format!("cpu  0 0 0 {count} 0 0 0 0 0 0\n{cores}btime {boot}\n"))
-            }
+            "/proc/stat" => text(self.machine_statistics()),
             "/proc/uptime" => {
-                text(format!("{}.00 0.00\n", self.clock.read(CLOCK_MONOTONIC) / SECOND_NS))
+                let uptime = self.clock.read(CLOCK_BOOTTIME);
+                let [uptime, idle] = [uptime, self.idle_time()].map(|time| {
+                    format!("{}.{:02}", time / SECOND_NS, time % SECOND_NS / CLOCK_TICK_NS)
+                });
+                text(format!("{uptime} {idle}\n"))
             }
             _ => fixed_file(path, self.threads.cores(), self.memory_bytes).or_else(|| {
                 if let Some(name) = within(path, USER_PROGRAMS) {
                     return self.namespace.host().find_program(name).map(SystemFile::Link);
+                }
+
+                if let Some(name) = within(path, "/dev/pts") {
+                    let index =
+                        name.parse().ok().filter(|index| self.terminals.find(*index).is_some());
+                    return index.map(TerminalNode::Slave).map(SystemFile::Terminal);
                 }
 
                 let rest = within(path, "/proc")?;
@@ -191,6 +216,34 @@ impl Kernel {
                 self.process_file(id.parse().ok()?, within(rest, id)?)
             }),
         }
+    }
+
+    /// Returns the nanoseconds since boot in which the cores have run no thread.
+    fn idle_time(&self) -> u64 {
+        let total = self.clock.read(CLOCK_BOOTTIME).saturating_mul(self.threads.cores());
+        total.saturating_sub(self.threads.activity().cpu_time)
+    }
+
+    /// Formats `/proc/stat`. The cores have equal shares of the work.
+    fn machine_statistics(&self) -> String {
+        let cores = self.threads.cores();
+        let activity = self.threads.activity();
+        let line = |name: &str, shares: u64| {
+            let [busy, idle] =
+                [activity.cpu_time, self.idle_time()].map(|time| time / shares / CLOCK_TICK_NS);
+            format!("cpu{name} {busy} 0 0 {idle} 0 0 0 0 0 0\n")
+        };
+        let of_cores: String = (0..cores).map(|core| line(&core.to_string(), cores)).collect();
+
+        let boot = self.clock.read(CLOCK_REALTIME).saturating_sub(self.clock.read(CLOCK_BOOTTIME));
+        format!(
+            "{}{of_cores}intr 0\nctxt {}\nbtime {}\nprocesses {}\nprocs_running {}\nprocs_blocked 0\nsoftirq 0\n",
+            line(" ", 1),
+            activity.waits,
+            boot / SECOND_NS,
+            self.threads.last_id(),
+            self.threads.threads_where(Thread::is_runnable).len(),
+        )
     }
 
     /// Reports a made-up file that the program has failed to open, if every Linux has it.
@@ -201,7 +254,6 @@ impl Kernel {
             ["proc", first, ..] => {
                 first.parse().ok().is_none_or(|id| self.threads.find_thread(id).is_some())
             }
-            ["dev", "full" | "ptmx"] => true,
             _ => false,
         };
 

@@ -1,6 +1,6 @@
 //! The starts and the ends of threads and processes, and the relation of parent and child.
 
-use libc::{SI_USER, SIGCHLD, c_int};
+use libc::{SCHED_RESET_ON_FORK, SI_USER, SIGCHLD, c_int};
 use nix::errno::Errno;
 
 use super::{
@@ -9,7 +9,10 @@ use super::{
     thread::{State, Thread, ThreadAttributes, Wait},
 };
 use crate::linux::{
-    abi::{CloneFlags, Id, MAX_PROCESSES, MAX_THREADS, Selection, SignalInfo, WaitPidFlag},
+    abi::{
+        CONTINUED_STATUS, CloneFlags, Id, MAX_PROCESSES, MAX_THREADS, Selection, SignalInfo,
+        WaitPidFlag,
+    },
     platform::Tracee,
 };
 
@@ -19,8 +22,8 @@ const CALLS_PER_PROCESS: u64 = 500;
 /// The number of zombies of process 1 that do not count as processes.
 const MAX_ENDED_ORPHANS: usize = 4_096;
 
-/// A zombie, as a wait describes it.
-pub(crate) struct EndedChild {
+/// A child that has ended, stopped or continued, as a wait describes it.
+pub(crate) struct ChangedChild {
     pub(crate) id: Id,
     pub(crate) status: c_int,
     /// Its CPU time with that of the children for which it has waited, in nanoseconds.
@@ -74,38 +77,54 @@ impl Threads {
                 || self.processes.len() - orphans < MAX_PROCESSES)
     }
 
-    /// Adds a thread or a child to the current process.
-    pub(crate) fn add(&mut self, tracee: Tracee, flags: CloneFlags) -> (Id, &mut Thread) {
+    /// Adds a thread or a child to the current process. `now` is the time since boot.
+    pub(crate) fn add(&mut self, tracee: Tracee, flags: CloneFlags, now: u64) -> (Id, &mut Thread) {
         self.last_id += 1;
         let id = self.last_id;
 
         let mut process = self.process_id();
         if !flags.contains(CloneFlags::THREAD) {
             self.busy_calls += CALLS_PER_PROCESS;
-            self.processes.insert(id, self.processes[&process].fork(process, flags));
+            let mut child = self.processes[&process].fork(process, flags);
+            child.started = Some(now);
+            self.processes.insert(id, child);
             process = id;
         }
 
         self.stalls.odds.count_thread();
         self.thread().position.passes.share.parent_epoch = self.stalls.odds.epoch;
 
-        let attributes = self.thread().attributes.clone();
-        let thread =
+        let mut attributes = self.thread().attributes.clone();
+        if attributes.policy & SCHED_RESET_ON_FORK != 0 {
+            attributes.policy &= !SCHED_RESET_ON_FORK;
+            attributes.niceness = attributes.niceness.max(0);
+        }
+
+        let mut thread =
             Thread::new(tracee, process, attributes, self.choices.of_thread(id - self.first_id));
+        thread.started = now;
         (id, self.threads.entry(id).or_insert(thread))
     }
 
     /// Ends a thread that is not its process's last.
     pub(crate) fn end_thread(&mut self, id: Id) {
         if let Some(thread) = self.threads.remove(&id) {
+            self.ended = self.ended.with(&thread);
             thread.tracee.exit();
         }
     }
 
     /// Ends a process with a wait status. Returns the signals that other processes must get for that.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) -> Vec<(Id, SignalInfo)> {
+        let attributes = self.attributes_of(id).cloned();
         self.kill_threads(id);
-        self.processes.get_mut(&id).expect("the process exists").end(status);
+        // The process may also hold the master, whose closing must not keep the foreground from its signal.
+        self.release_terminal(id);
+        let stopped_jobs = self.stopped_jobs();
+
+        let process = self.processes.get_mut(&id).expect("the process exists");
+        process.last_attributes = attributes;
+        process.end(status);
 
         let adopter = self.adopter_of_children(id);
         let mut orphans = self.process_ids();
@@ -120,6 +139,13 @@ impl Threads {
                 signals.push((orphan, SignalInfo::new(number, SI_USER, id)));
             }
             signals.extend(self.report_to_parent(orphan));
+        }
+
+        // Nobody is left who would continue these.
+        for group in stopped_jobs {
+            if self.is_orphaned(group) {
+                self.hang_up_group(group);
+            }
         }
         signals
     }
@@ -151,16 +177,17 @@ impl Threads {
         Some((parent, SignalInfo { number: exit_signal?, ..SignalInfo::of_child(id, status) }))
     }
 
-    /// Returns a selected child of the current process that has ended.
-    pub(crate) fn ended_child(
+    /// Returns a selected child of the current process with a change that the flags ask for.
+    pub(crate) fn changed_child(
         &self,
         selection: Selection,
         flags: WaitPidFlag,
-    ) -> Result<Option<EndedChild>, Errno> {
+    ) -> Result<Option<ChangedChild>, Errno> {
         let mut children = self.select(selection);
         children.retain(|id| {
             let process = &self.processes[id];
-            process.parent == self.process_id() && process.is_seen_by(flags)
+            let may_change = process.is_running() || flags.contains(WaitPidFlag::WEXITED);
+            process.parent == self.process_id() && process.is_seen_by(flags) && may_change
         });
 
         // Without such a child the call fails, rather than waiting forever.
@@ -170,12 +197,21 @@ impl Threads {
         Ok(children.into_iter().find_map(|id| {
             let child = &self.processes[&id];
             let cpu_time = child.cpu_time + child.children_cpu_time;
-            Some(EndedChild { id, status: child.status?, cpu_time })
+            let job_change = child.job_change.filter(|status| match *status {
+                CONTINUED_STATUS => flags.contains(WaitPidFlag::WCONTINUED),
+                _ => flags.contains(WaitPidFlag::WUNTRACED),
+            });
+            Some(ChangedChild { id, status: child.status.or(job_change)?, cpu_time })
         }))
     }
 
-    /// Removes a child of the current process that has ended.
-    pub(crate) fn reap(&mut self, child: &EndedChild) {
+    /// Takes the change of a child of the current process, so that no further wait sees it. That removes a zombie.
+    pub(crate) fn reap(&mut self, child: &ChangedChild) {
+        let process = self.processes.get_mut(&child.id).expect("the child exists");
+        if process.job_change.take().is_some() {
+            return;
+        }
+
         self.processes.remove(&child.id);
         self.process().children_cpu_time += child.cpu_time;
     }

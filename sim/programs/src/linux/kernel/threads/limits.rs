@@ -10,10 +10,28 @@ use crate::linux::abi::{
     Fd, MAX_DESCRIPTORS, MAX_PENDING_SIGNALS, MAX_THREADS, Rlimit, STACK_BYTES,
 };
 
-const RESOURCES: usize = 16;
+/// The name and the unit of each resource in `/proc`, by its number.
+pub(crate) const RESOURCES: [(&str, &str); 16] = [
+    ("cpu time", "seconds"),
+    ("file size", "bytes"),
+    ("data size", "bytes"),
+    ("stack size", "bytes"),
+    ("core file size", "bytes"),
+    ("resident set", "bytes"),
+    ("processes", "processes"),
+    ("open files", "files"),
+    ("locked memory", "bytes"),
+    ("address space", "bytes"),
+    ("file locks", "locks"),
+    ("pending signals", "signals"),
+    ("msgqueue size", "bytes"),
+    ("nice priority", ""),
+    ("realtime priority", ""),
+    ("realtime timeout", "us"),
+];
 
 #[derive(Clone)]
-pub(crate) struct Limits([Rlimit; RESOURCES]);
+pub(crate) struct Limits([Rlimit; RESOURCES.len()]);
 
 pub(crate) fn default_limit(resource: u32) -> u64 {
     match resource {
@@ -38,6 +56,15 @@ impl Limits {
         self.0.get(resource as usize).copied().ok_or(Errno::EINVAL)
     }
 
+    pub(crate) fn all(&self) -> &[Rlimit] {
+        &self.0
+    }
+
+    /// Returns the limit in force on a resource that exists.
+    pub(crate) fn soft(&self, resource: u32) -> u64 {
+        self.0[resource as usize].soft
+    }
+
     /// Changes a limit. A hard one can be raised unless it has been lowered, because start scripts expect the generous
     /// limits of a server.
     pub(crate) fn set(&mut self, resource: u32, new: Rlimit) -> Result<(), Errno> {
@@ -54,6 +81,6 @@ impl Limits {
     }
 
     pub(crate) fn allows_descriptor(&self, fd: Fd) -> bool {
-        u64::try_from(fd.0).is_ok_and(|fd| fd < self.0[RLIMIT_NOFILE as usize].soft)
+        u64::try_from(fd.0).is_ok_and(|fd| fd < self.soft(RLIMIT_NOFILE))
     }
 }

@@ -2,6 +2,7 @@
 
 mod choices;
 mod family;
+mod job_control;
 pub(crate) mod limits;
 mod pace;
 pub(crate) mod process;

@@ -10,12 +10,18 @@ use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
 use zerocopy::FromZeros as _;
 
-use super::{limits::Limits, stalls::breakpoints::Breakpoints, timers::PosixTimer};
+use super::{
+    limits::Limits, stalls::breakpoints::Breakpoints, thread::ThreadAttributes, timers::PosixTimer,
+};
 use crate::linux::{
     abi::{CloneFlags, Id, SaFlags, SignalAction, SignalSet, WaitPidFlag},
     kernel::{
-        clock::Timer, descriptors::Descriptors, file::pidfd::PidFd, fs::dentries::Anchor,
-        memory::address_space::AddressSpace, pending::SignalQueue,
+        clock::Timer,
+        descriptors::Descriptors,
+        file::{pidfd::PidFd, terminal::pair::SharedTerminal},
+        fs::dentries::Anchor,
+        memory::address_space::AddressSpace,
+        pending::SignalQueue,
     },
     platform::LoadedProgram,
 };
@@ -37,6 +43,15 @@ pub(crate) struct Process {
     pub(crate) umask: mode_t,
     pub(crate) group: Id,
     pub(crate) session: Id,
+    /// Its controlling terminal.
+    pub(crate) terminal: Option<SharedTerminal>,
+    /// The foreground group when the terminal of the session that it leads has hung up.
+    pub(crate) hung_up_group: Option<Id>,
+    /// The time since boot at which it was created, in nanoseconds. A first process has none until its program is loaded.
+    pub(crate) started: Option<u64>,
+    /// These only read back, because the machine writes no cores for a program, and has no huge pages.
+    pub(crate) is_dumpable: bool,
+    pub(crate) refuses_huge_pages: bool,
     /// The signal that it gets when its parent ends.
     pub(crate) death_signal: Option<c_int>,
     /// The signal that its parent gets when it ends.
@@ -49,6 +64,10 @@ pub(crate) struct Process {
     pub(super) parent: Id,
     /// Its wait status, once it has ended.
     pub(super) status: Option<c_int>,
+    /// The wait status of its latest stop or continuation, until a wait takes that.
+    pub(super) job_change: Option<c_int>,
+    /// The attributes of its main thread, if it has no threads.
+    pub(super) last_attributes: Option<ThreadAttributes>,
     /// Its pidfds share this, because they may outlive it.
     has_ended: Rc<Cell<bool>>,
     /// The CPU time of its threads, and of the children for which it has waited, in nanoseconds.
@@ -72,12 +91,19 @@ impl Process {
             umask: 0o022,
             group,
             session: group,
+            terminal: None,
+            hung_up_group: None,
+            started: None,
+            is_dumpable: true,
+            refuses_huge_pages: false,
             death_signal: None,
             exit_signal: Some(SIGCHLD),
             is_subreaper: false,
             command: None,
             parent,
             status: None,
+            job_change: None,
+            last_attributes: None,
             has_ended: Rc::default(),
             cpu_time: 0,
             children_cpu_time: 0,
@@ -105,12 +131,19 @@ impl Process {
             umask: self.umask,
             group: self.group,
             session: self.session,
+            terminal: self.terminal.clone(),
+            hung_up_group: None,
+            started: None,
+            is_dumpable: self.is_dumpable,
+            refuses_huge_pages: self.refuses_huge_pages,
             death_signal: None,
             exit_signal: flags.exit_signal(),
             is_subreaper: false,
             command: self.command,
             parent,
             status: None,
+            job_change: None,
+            last_attributes: None,
             has_ended: Rc::default(),
             cpu_time: 0,
             children_cpu_time: 0,
@@ -124,6 +157,7 @@ impl Process {
         self.memory.replace_program(program);
         self.breakpoints = Rc::default();
         self.timers.clear();
+        self.is_dumpable = true;
         self.exit_signal = Some(SIGCHLD);
         self.actions.retain(|_, action| action.handler == SIG_IGN);
     }
@@ -131,6 +165,7 @@ impl Process {
     /// Releases its resources.
     pub(super) fn end(&mut self, status: c_int) {
         self.status = Some(status);
+        self.job_change = None;
         self.has_ended.set(true);
         self.descriptors = Descriptors::default();
         self.directory = Anchor::Fixed(ROOT.into());
@@ -142,6 +177,18 @@ impl Process {
 
     pub(crate) fn parent(&self) -> Id {
         self.parent
+    }
+
+    pub(crate) fn status(&self) -> Option<c_int> {
+        self.status
+    }
+
+    pub(crate) fn exit_signal(&self) -> Option<c_int> {
+        self.exit_signal
+    }
+
+    pub(crate) fn pending_signals(&self) -> SignalSet {
+        self.pending.set()
     }
 
     pub(crate) fn is_running(&self) -> bool {

@@ -1,29 +1,28 @@
 //! The sending and the delivery of signals.
 //!
 //! 1. *Sending* adds the signal to those that are pending, and wakes a thread that does not block it.
-//! 2. A thread *accepts* it in its next turn, by its action: it is ignored, ends the process, or has a handler. If
+//! 2. A thread *accepts* it in its next turn, by its action: it is ignored, ends or stops the process, or has a handler. If
 //!    the thread is in a call, `interrupt_call` ends that or arranges its restart.
 //! 3. *Delivery* saves the thread's state in a frame, and points the thread at the handler.
 //!
 //! So a handler starts only where a thread has stopped anyway: at a trap, or at a preemption.
 
-use libc::{SI_KERNEL, SIG_DFL, SIGALRM, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, c_int};
+use libc::{SI_KERNEL, SIG_DFL, SIGALRM, c_int};
 use zerocopy::IntoBytes as _;
 
-use super::{process::INIT_ID, table::Threads};
+use super::{job_control::STOPS, process::INIT_ID, table::Threads};
 use crate::linux::{
     abi::{Id, MAX_SIGNAL, SaFlags, SignalAction, SignalInfo, SignalSet},
     kernel::{clock::Clock, pending::PendingSignals, recorder::Recorder},
     platform::Delivery,
 };
 
-const STOPS: [c_int; 4] = [SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU];
-
 impl Threads {
     /// Adds a signal that any thread of a process may accept.
     pub(crate) fn queue_for_process(&mut self, id: Id, info: SignalInfo) {
         let Some(process) = self.processes.get_mut(&id) else { return };
         process.pending.push(info);
+        self.prepare_signal(id, info.number);
         self.wake_one_for(id, info.number);
 
         // A thread may wait for it in `sigtimedwait`, or on a signalfd.
@@ -35,6 +34,9 @@ impl Threads {
         let Some(thread) = self.threads.get_mut(&id) else { return };
         thread.pending.push(info);
         thread.wake_for(info.number);
+
+        let process = thread.process;
+        self.prepare_signal(process, info.number);
         self.notify();
     }
 
@@ -74,11 +76,16 @@ impl Threads {
         let id = self.process_id();
         let process = self.process();
         process.actions.insert(number, SignalAction { mask: action.mask.blockable(), ..action });
-        if !process.ignores(number) {
-            return;
+        if process.ignores(number) {
+            self.discard_pending(id, number);
         }
+    }
 
-        process.pending.discard(number);
+    /// Removes a signal from a process and all its threads.
+    pub(super) fn discard_pending(&mut self, id: Id, number: c_int) {
+        if let Some(process) = self.processes.get_mut(&id) {
+            process.pending.discard(number);
+        }
         for thread in self.threads.values_mut().filter(|thread| thread.process == id) {
             thread.pending.discard(number);
         }
@@ -113,6 +120,7 @@ impl Threads {
     }
 
     /// Takes the current thread's unblocked signals, up to the first that has a handler or ends the process.
+    /// Returns none if one stops the process, after which the thread must not go on.
     pub(crate) fn accept_signal(&mut self, recorder: &mut Recorder) -> Option<Delivery> {
         if self.pending().set().is_empty() {
             return None;
@@ -133,11 +141,16 @@ impl Threads {
                 STOPS.contains(&info.number) && process.action(info.number).handler == SIG_DFL;
 
             recorder.hash([self.current.into(), info.number as u64].as_bytes());
-            if stops && !is_ignored {
-                recorder.report("a signal that stops a process was ignored");
-            } else if !is_ignored {
-                recorder.trace_signal(self.current, info.number);
+            if is_ignored {
+                continue;
+            }
+
+            recorder.trace_signal(self.current, info.number);
+            if !stops {
                 return Some(self.begin_delivery(info));
+            }
+            if self.stop_by(info.number) {
+                return None;
             }
         }
     }

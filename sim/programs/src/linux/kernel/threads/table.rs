@@ -1,6 +1,6 @@
 //! The threads and the processes of a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use nix::errno::Errno;
 
@@ -8,7 +8,7 @@ use super::{
     choices::Choices,
     process::{INIT_ID, Process},
     stalls::{odds::Odds, source::Stalls},
-    thread::Thread,
+    thread::{Thread, ThreadAttributes},
     wait_loops::KnownLoops,
 };
 use crate::{
@@ -20,10 +20,28 @@ use crate::{
     supervision::Launch,
 };
 
+/// What some threads have done.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Activity {
+    /// In nanoseconds.
+    pub(crate) cpu_time: u64,
+    pub(crate) waits: u64,
+}
+
+impl Activity {
+    pub(super) fn with(self, thread: &Thread) -> Self {
+        Self { cpu_time: self.cpu_time + thread.cpu_time(), waits: self.waits + thread.waits() }
+    }
+}
+
 /// Dropping it ends them all.
 pub(crate) struct Threads {
     pub(super) threads: BTreeMap<Id, Thread>,
     pub(super) processes: BTreeMap<Id, Process>,
+    /// What a program sees of process 1, unless that is one of its own.
+    init: Process,
+    /// The totals of the threads that have ended.
+    pub(super) ended: Activity,
     /// The thread whose turn it is. Handlers act on it and on its process.
     pub(super) current: Id,
     pub(super) first_id: Id,
@@ -55,9 +73,16 @@ impl Threads {
         let calls_per_priority = draw_calls_per_priority(&mut choices);
         let container = launch.container.as_ref();
 
+        let mut attributes = ThreadAttributes::new((1 << launch.cores) - 1, Credentials::of_init());
+        attributes.name_after("init");
+        let mut init = Process::first(INIT_ID, 0);
+        init.last_attributes = Some(attributes);
+
         Self {
             threads: BTreeMap::new(),
             processes: BTreeMap::new(),
+            init,
+            ended: Activity::default(),
             current: first_id,
             first_id,
             last_id: first_id,
@@ -167,6 +192,34 @@ impl Threads {
         self.processes.get(&id)
     }
 
+    /// Like [`find_process`](Self::find_process), but also finds an init that is not part of the program.
+    pub(crate) fn visible_process(&self, id: Id) -> Option<&Process> {
+        self.processes.get(&id).or((id == INIT_ID).then_some(&self.init))
+    }
+
+    /// Returns the ids in `/proc`.
+    pub(crate) fn visible_ids(&self) -> BTreeSet<Id> {
+        self.processes.keys().copied().chain([INIT_ID]).collect()
+    }
+
+    /// Returns the thread with an id, or else the first of the process with that id. A process outlives its main thread.
+    pub(crate) fn representative_of(&self, id: Id) -> Option<&Thread> {
+        self.threads.get(&id).or_else(|| self.threads.values().find(|thread| thread.process == id))
+    }
+
+    /// Returns the attributes of a thread or a process, even of a zombie and of init.
+    pub(crate) fn attributes_of(&self, id: Id) -> Option<&ThreadAttributes> {
+        match self.representative_of(id) {
+            Some(thread) => Some(&thread.attributes),
+            None => self.visible_process(id)?.last_attributes.as_ref(),
+        }
+    }
+
+    /// Returns the totals of all threads since the start.
+    pub(crate) fn activity(&self) -> Activity {
+        self.threads.values().fold(self.ended, Activity::with)
+    }
+
     /// Returns the process that an argument names, where zero stands for the current one.
     pub(crate) fn named_process(&mut self, id: Id) -> Result<(Id, &mut Process), Errno> {
         let id = if id == 0 { self.process_id() } else { id };
@@ -186,7 +239,7 @@ impl Threads {
         self.threads_where(|thread| thread.process == process)
     }
 
-    pub(super) fn threads_where(&self, holds: impl Fn(&Thread) -> bool) -> Vec<Id> {
+    pub(crate) fn threads_where(&self, holds: impl Fn(&Thread) -> bool) -> Vec<Id> {
         self.threads.iter().filter(|(_, thread)| holds(thread)).map(|(id, _)| *id).collect()
     }
 
@@ -220,7 +273,12 @@ impl Threads {
     /// Ends the real threads of a process, and waits until they are gone.
     pub(super) fn kill_threads(&mut self, process: Id) {
         let threads = self.threads.extract_if(.., |_, thread| thread.process == process);
-        Tracee::kill_process(&Vec::from_iter(threads.map(|(_, thread)| thread.tracee)));
+        let mut tracees = Vec::new();
+        for (_, thread) in threads {
+            self.ended = self.ended.with(&thread);
+            tracees.push(thread.tracee);
+        }
+        Tracee::kill_process(&tracees);
     }
 }
 

@@ -8,8 +8,8 @@ use super::{choices::Choices, pace::Pace, stalls::passes::Position, wait_loops::
 use crate::linux::{
     abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
-        credentials::Credentials, file::description::Description, fs::locks::AwaitedRange,
-        memory::address_space::SharedAddress, pending::SignalQueue,
+        clock::TIMER_SLACK_NS, credentials::Credentials, file::description::Description,
+        fs::locks::AwaitedRange, memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
     trace::TracedCall,
@@ -75,6 +75,8 @@ pub(crate) struct Progress {
     pub(crate) awaited_range: Option<AwaitedRange>,
     /// The signals that are blocked during the wait, if they are not the thread's own.
     pub(crate) wait_mask: Option<SignalSet>,
+    /// Whether its process has stopped during the wait.
+    pub(crate) was_stopped: bool,
     /// Where the rest of a sleep is written if a signal interrupts it.
     pub(crate) remaining: UserPtr<Timespec>,
 }
@@ -97,6 +99,9 @@ pub(crate) struct ThreadAttributes {
     pub(crate) niceness: c_int,
     pub(crate) policy: c_int,
     pub(crate) cores: u64,
+    pub(crate) io_priority: c_int,
+    /// In nanoseconds. Any timer may be late, so it only reads back.
+    pub(crate) timer_slack: u64,
 }
 
 impl ThreadAttributes {
@@ -110,6 +115,8 @@ impl ThreadAttributes {
             niceness: 0,
             policy: SCHED_OTHER,
             cores,
+            io_priority: 0,
+            timer_slack: TIMER_SLACK_NS,
         }
     }
 
@@ -142,9 +149,15 @@ pub(crate) struct Thread {
     /// The futex that is cleared when it ends.
     pub(crate) exit_futex: UserPtr<Id>,
     pub(crate) robust_list: UserPtr<RobustList>,
+    /// The time since boot at which it was created, in nanoseconds. A main thread has that of its process instead.
+    pub(crate) started: u64,
 
     pub(super) process: Id,
     pub(super) state: State,
+    /// Whether a signal has stopped its process. It then gets no turn in any state.
+    is_stopped: bool,
+    /// The number of its calls that have waited.
+    waits: u64,
     pub(super) choices: Choices,
     /// The runnable thread with the highest priority runs.
     pub(super) priority: u64,
@@ -173,8 +186,11 @@ impl Thread {
             held: None,
             exit_futex: UserPtr::NULL,
             robust_list: UserPtr::NULL,
+            started: 0,
             process,
             state: State::Resuming,
+            is_stopped: false,
+            waits: 0,
             choices,
             priority: YIELDED,
             pace: Pace::default(),
@@ -203,7 +219,26 @@ impl Thread {
     }
 
     pub(crate) fn is_runnable(&self) -> bool {
-        !matches!(self.state, State::Parked(_))
+        !self.is_stopped && !matches!(self.state, State::Parked(_))
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.is_stopped
+    }
+
+    /// A thread that stops leaves its wait, so that it takes no wake-up from another process. It tries its call again later.
+    pub(super) fn set_stopped(&mut self, is_stopped: bool) {
+        self.is_stopped = is_stopped;
+        self.progress.was_stopped |= self.is_waiting();
+        self.interrupt_wait();
+    }
+
+    pub(crate) fn waits(&self) -> u64 {
+        self.waits
+    }
+
+    pub(crate) fn pending_signals(&self) -> SignalSet {
+        self.pending.set()
     }
 
     pub(crate) fn is_calling(&self) -> bool {
@@ -213,6 +248,7 @@ impl Thread {
     pub(crate) fn park(&mut self, wait: Wait) {
         self.state = State::Parked(wait);
         if self.progress.parked.replace(wait).is_none() {
+            self.waits += 1;
             self.choices.count_wait();
             self.draw_priority();
         }
@@ -235,9 +271,13 @@ impl Thread {
             return false;
         }
 
+        self.interrupt_wait();
+        true
+    }
+
+    fn interrupt_wait(&mut self) {
         if matches!(self.state, State::Parked(Wait::Futex { .. } | Wait::Sleep | Wait::Change)) {
             self.state = State::Calling;
         }
-        true
     }
 }

@@ -22,6 +22,7 @@ use crate::linux::{
         },
         routines::{
             call::{OK, Outcome},
+            paths::LastLink,
             permissions::clear_set_ids,
             system_files::SystemFile,
         },
@@ -56,6 +57,10 @@ fn target(
     path: PathPtr,
     flags: AtFlags,
 ) -> Result<Target, Errno> {
+    if !(AtFlags::AT_SYMLINK_NOFOLLOW | AtFlags::AT_EMPTY_PATH).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let name = if path.is_null() { String::new() } else { kernel.load_path(path)? };
     let is_empty = name.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH);
     if !path.is_null() && !is_empty {
@@ -192,6 +197,11 @@ pub(crate) fn utimensat(
     flags: AtFlags,
 ) -> Outcome {
     let times = kernel.load_optional(times)?;
+    // Linux does not even look the path up then.
+    if times.is_some_and(|times| times.map(|time| time.fraction) == [UTIME_OMIT; 2]) {
+        return OK;
+    }
+
     let target = target(kernel, directory, path, flags)?;
     set_times(kernel, &target, times)
 }
@@ -243,13 +253,15 @@ fn set_times<const UNIT_NS: u64>(
 
 pub(crate) fn truncate(kernel: &mut Kernel, path: PathPtr, length: u64) -> Outcome {
     check_offset(length)?;
-    let target = target(kernel, Fd::WORKING_DIRECTORY, path, AtFlags::empty())?;
-    let status = Status::of(&target.file)?;
-    match status.kind() {
-        S_IFREG => kernel.check_access(status, AccessFlags::W_OK)?,
+    let location = kernel.locate(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?;
+    match kernel.status_at(&location)?.kind() {
+        S_IFREG => {}
         S_IFDIR => return Err(Errno::EISDIR),
         _ => return Err(Errno::EINVAL),
     }
+
+    let target = Target::named(kernel.find_own(location)?);
+    kernel.check_access(Status::of(&target.file)?, AccessFlags::W_OK)?;
     set_length(kernel, &target.file, length)?;
     target.report(InotifyMask::MODIFY)
 }
@@ -291,6 +303,7 @@ pub(crate) fn fallocate(
         return Err(Errno::ENOSPC);
     }
 
+    check_growth(kernel, &file, end)?;
     file.inode.reserve(end).map_err(errno_of)?;
     let grows = flags.is_empty() && end > file.inode.length().map_err(errno_of)?;
     if grows {
@@ -300,11 +313,36 @@ pub(crate) fn fallocate(
     OK
 }
 
-pub(crate) fn setxattr(kernel: &mut Kernel, _path: PathPtr, name: PathPtr) -> Outcome {
+fn require_existing(kernel: &mut Kernel, path: PathPtr, last_link: LastLink) -> Result<(), Errno> {
+    let location = kernel.locate(Fd::WORKING_DIRECTORY, path, last_link)?;
+    kernel.status_at(&location).map(drop)
+}
+
+/// It and its two variants also handle the calls that list and remove extended attributes.
+pub(crate) fn getxattr(kernel: &mut Kernel, path: PathPtr) -> Outcome {
+    require_existing(kernel, path, LastLink::Follow).and(Err(Errno::ENOTSUP))
+}
+
+pub(crate) fn lgetxattr(kernel: &mut Kernel, path: PathPtr) -> Outcome {
+    require_existing(kernel, path, LastLink::Keep).and(Err(Errno::ENOTSUP))
+}
+
+pub(crate) fn fgetxattr(kernel: &mut Kernel, fd: Fd) -> Outcome {
+    kernel.description(fd).and(Err(Errno::ENOTSUP))
+}
+
+pub(crate) fn setxattr(kernel: &mut Kernel, path: PathPtr, name: PathPtr) -> Outcome {
+    require_existing(kernel, path, LastLink::Follow)?;
     refuse_extended_attribute(kernel, name)
 }
 
-pub(crate) fn fsetxattr(kernel: &mut Kernel, _fd: Fd, name: PathPtr) -> Outcome {
+pub(crate) fn lsetxattr(kernel: &mut Kernel, path: PathPtr, name: PathPtr) -> Outcome {
+    require_existing(kernel, path, LastLink::Keep)?;
+    refuse_extended_attribute(kernel, name)
+}
+
+pub(crate) fn fsetxattr(kernel: &mut Kernel, fd: Fd, name: PathPtr) -> Outcome {
+    kernel.description(fd)?;
     refuse_extended_attribute(kernel, name)
 }
 
@@ -318,7 +356,20 @@ fn refuse_extended_attribute(kernel: &mut Kernel, name: PathPtr) -> Outcome {
     kernel.recorder.refuse(format_args!("the extended attribute {name:?}"), Errno::ENOTSUP)
 }
 
+/// Requires that the process's `RLIMIT_FSIZE` lets a file have a length. One that is longer already may always shrink.
+fn check_growth(kernel: &mut Kernel, file: &OwnFile, length: u64) -> Result<(), Errno> {
+    let present = file.inode.length().map_err(errno_of)?;
+    kernel.with_context(|context| {
+        if length > present.max(context.max_file_bytes) {
+            context.exceed_file_limit()
+        } else {
+            Ok(())
+        }
+    })
+}
+
 fn set_length(kernel: &mut Kernel, file: &OwnFile, length: u64) -> Outcome {
+    check_growth(kernel, file, length)?;
     let resized = kernel.page_cache.set_length(file, length);
     kernel.recorder.check_change(resized)?;
     kernel.clear_set_ids_on_write(file)?;

@@ -1,11 +1,11 @@
 //! The calls that create, duplicate, configure and close descriptors.
 
 use libc::{
-    CLOSE_RANGE_CLOEXEC, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_GETLK, F_GETPIPE_SZ,
-    F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW, F_SETOWN,
-    F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD,
-    PIDFD_GET_INFO, SIOCGIFCONF, SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGPGRP, TIOCGWINSZ,
-    TIOCOUTQ, TIOCSPGRP, c_int, c_ulong,
+    CLOSE_RANGE_CLOEXEC, CLOSE_RANGE_UNSHARE, F_DUPFD, F_DUPFD_CLOEXEC, F_GETFD, F_GETFL, F_GETLK,
+    F_GETPIPE_SZ, F_OFD_GETLK, F_OFD_SETLK, F_OFD_SETLKW, F_SETFD, F_SETFL, F_SETLK, F_SETLKW,
+    F_SETOWN, F_SETPIPE_SZ, FD_CLOEXEC, FICLONE, FIOASYNC, FIOCLEX, FIONBIO, FIONCLEX, FIONREAD,
+    PIDFD_GET_INFO, SIOCGIFCONF, SIOCGIFINDEX, SIOCGIFNAME, TCGETS, TCGETS2, TIOCGWINSZ, TIOCOUTQ,
+    c_int, c_ulong,
 };
 use nix::errno::Errno;
 
@@ -13,6 +13,7 @@ use super::{
     locks::lock_range,
     socket::{count_in_flight, describe_interface, list_interfaces},
     splice::pipe_size,
+    terminal::{End, is_terminal_request},
 };
 use crate::linux::{
     abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
@@ -22,6 +23,8 @@ use crate::linux::{
         state::Kernel,
     },
 };
+
+const NO_SIGNALS: &str = "was refused SIGIO for its descriptors";
 
 pub(crate) fn pipe(kernel: &mut Kernel, fds: UserPtr<[Fd; 2]>) -> Outcome {
     pipe2(kernel, fds, OFlag::empty())
@@ -60,8 +63,13 @@ pub(crate) fn close(kernel: &mut Kernel, fd: Fd) -> Outcome {
 }
 
 pub(crate) fn close_range(kernel: &mut Kernel, first: u32, last: u32, flags: u32) -> Outcome {
-    if first > last {
+    if first > last || flags & !(CLOSE_RANGE_CLOEXEC | CLOSE_RANGE_UNSHARE) != 0 {
         return Err(Errno::EINVAL);
+    }
+    if flags & CLOSE_RANGE_UNSHARE != 0
+        && kernel.threads.threads_of(kernel.threads.process_id()).len() > 1
+    {
+        return kernel.recorder.refuse("descriptors of a thread's own", Errno::EINVAL);
     }
 
     let descriptors = &kernel.threads.process().descriptors;
@@ -116,10 +124,14 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
 
         F_GETFL => value(description.flags().bits()),
         F_SETFL => {
-            if argument.get::<OFlag>().contains(OFlag::O_ASYNC) {
-                kernel.recorder.report("was refused SIGIO for its descriptors");
+            let flags: OFlag = argument.get();
+            if flags.contains(OFlag::O_ASYNC) {
+                kernel.recorder.report(NO_SIGNALS);
             }
-            description.set_flags(argument.get());
+            if flags.contains(OFlag::O_DIRECT) && description.file().channel().is_some() {
+                return kernel.recorder.refuse("a pipe of packets (O_DIRECT)", Errno::EINVAL);
+            }
+            description.set_flags(flags);
             OK
         }
 
@@ -128,7 +140,14 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
         }
         F_GETPIPE_SZ => pipe_size(kernel, &description, None),
         F_SETPIPE_SZ => pipe_size(kernel, &description, Some(argument.get())),
-        F_SETOWN => OK,
+        F_SETOWN => {
+            if argument.get::<c_int>() != 0 {
+                kernel
+                    .recorder
+                    .report("sets the owner of a descriptor, which gets neither SIGIO nor SIGURG");
+            }
+            OK
+        }
         _ => kernel.recorder.refuse(format_args!("the fcntl command {command}"), Errno::EINVAL),
     }
 }
@@ -136,7 +155,7 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
 pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadic) -> Outcome {
     let description = kernel.description(fd)?;
     let request = c_ulong::from(request);
-    let is_terminal = description.downcast::<SdkOutput>().is_some();
+    let is_sdk_file = description.downcast::<SdkOutput>().is_some();
 
     match request {
         FIONBIO => {
@@ -149,8 +168,13 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
             kernel.threads.process().descriptors.set_closes_on_exec(fd, request == FIOCLEX).and(OK)
         }
         FIOASYNC => {
-            kernel.recorder.report("was refused SIGIO for its descriptors");
+            if kernel.load::<c_int>(argument.get())? != 0 {
+                kernel.recorder.report(NO_SIGNALS);
+            }
             OK
+        }
+        _ if let Some(end) = End::of(&description) => {
+            end.control(kernel, &description, request, argument)
         }
 
         FIONREAD => kernel.store(argument.get(), &(description.unread()? as c_int)),
@@ -160,11 +184,11 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         // It is newer than the simulated kernel. Libraries fall back to `/proc/self/fdinfo`.
         PIDFD_GET_INFO => Err(Errno::ENOTTY),
 
-        // Only the SDKs' file is a terminal, whose `termios` and `winsize` are all zeros. glibc asks for either form of the first.
-        TCGETS if is_terminal => kernel.store(argument.get(), &[0_u8; 36]),
-        TCGETS2 if is_terminal => kernel.store(argument.get(), &[0_u8; 44]),
-        TIOCGWINSZ if is_terminal => kernel.store(argument.get(), &[0_u8; 8]),
-        TCGETS | TCGETS2 | TIOCGWINSZ | TIOCGPGRP | TIOCSPGRP => Err(Errno::ENOTTY),
+        // The SDKs' file poses as a terminal, whose `termios` and `winsize` are all zeros. glibc asks for either form of the first.
+        TCGETS if is_sdk_file => kernel.store(argument.get(), &[0_u8; 36]),
+        TCGETS2 if is_sdk_file => kernel.store(argument.get(), &[0_u8; 44]),
+        TIOCGWINSZ if is_sdk_file => kernel.store(argument.get(), &[0_u8; 8]),
+        _ if is_terminal_request(request) => Err(Errno::ENOTTY),
         SIOCGIFCONF => list_interfaces(kernel, argument.get()),
         SIOCGIFNAME..=SIOCGIFINDEX => describe_interface(kernel, request, argument.get()),
         _ => kernel.recorder.refuse(format_args!("the ioctl request {request:#x}"), Errno::ENOTTY),

@@ -22,7 +22,11 @@ pub(crate) fn fsync(kernel: &mut Kernel, fd: Fd) -> Outcome {
     let description = kernel.description(fd)?;
     match description.own_file() {
         Some(file) => sync_files(kernel, &[(file, None)], 0),
-        None if description.file().read_only_path().is_some() => OK,
+        None if description.file().read_only_path().is_some()
+            && description.file().is_seekable() =>
+        {
+            OK
+        }
         None => Err(Errno::EINVAL),
     }
 }

@@ -7,7 +7,10 @@ use crate::{
         abi::{AtFlags, Fd, PathPtr, UserPtr},
         kernel::{
             fs::location::within,
-            routines::call::{Outcome, Reply},
+            routines::{
+                call::{Outcome, Reply},
+                paths::LastLink,
+            },
             state::Kernel,
         },
     },
@@ -33,7 +36,17 @@ pub(crate) fn execveat(
     environment: UserPtr<PathPtr>,
     flags: AtFlags,
 ) -> Outcome {
+    if !(AtFlags::AT_SYMLINK_NOFOLLOW | AtFlags::AT_EMPTY_PATH).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let mut path = kernel.load_path(path)?;
+    if flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW) && !path.is_empty() {
+        let location = kernel.resolve(directory, &path, LastLink::Keep)?;
+        if kernel.link_target(&location).is_some() {
+            return Err(Errno::ELOOP);
+        }
+    }
     if path.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH) {
         path = format!("/dev/fd/{}", directory.0);
     } else if directory != Fd::WORKING_DIRECTORY && !path.starts_with('/') {

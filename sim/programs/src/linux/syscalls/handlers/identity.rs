@@ -8,6 +8,7 @@ use crate::linux::{
     kernel::{
         routines::call::{OK, Outcome, value},
         state::Kernel,
+        threads::process::Process,
     },
 };
 
@@ -27,9 +28,14 @@ pub(crate) fn getpgrp(kernel: &mut Kernel) -> Outcome {
     value(kernel.threads.process().group)
 }
 
+/// Returns the process that an argument names, where zero stands for the current one.
+fn inspected_process(kernel: &Kernel, id: Id) -> Result<&Process, Errno> {
+    let id = if id == 0 { kernel.threads.process_id() } else { id };
+    kernel.threads.visible_process(id).ok_or(Errno::ESRCH)
+}
+
 pub(crate) fn getpgid(kernel: &mut Kernel, id: Id) -> Outcome {
-    let (_, process) = kernel.threads.named_process(id)?;
-    value(process.group)
+    value(inspected_process(kernel, id)?.group)
 }
 
 pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: pid_t) -> Outcome {
@@ -52,8 +58,7 @@ pub(crate) fn setpgid(kernel: &mut Kernel, id: Id, group: pid_t) -> Outcome {
 }
 
 pub(crate) fn getsid(kernel: &mut Kernel, id: Id) -> Outcome {
-    let (_, process) = kernel.threads.named_process(id)?;
-    value(process.session)
+    value(inspected_process(kernel, id)?.session)
 }
 
 pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
@@ -65,6 +70,7 @@ pub(crate) fn setsid(kernel: &mut Kernel) -> Outcome {
     let process = kernel.threads.process();
     process.group = id;
     process.session = id;
+    process.terminal = None;
     value(id)
 }
 

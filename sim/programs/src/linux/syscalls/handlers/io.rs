@@ -6,7 +6,7 @@ use libc::{
 };
 use nix::errno::Errno;
 
-use super::durability::sync_files;
+use super::{durability::sync_files, terminal::End};
 use crate::linux::{
     abi::{Buffer, EpollFlags, Fd, MsgFlags, OFlag, SignalInfo, UserPtr, errno_of},
     kernel::{
@@ -88,6 +88,9 @@ fn read_buffers(kernel: &mut Kernel, fd: Fd, buffers: &[Buffer], offset: Option<
     offset.map(check_offset).transpose()?;
     let description = kernel.description(fd)?;
     let limit = total_length(buffers);
+    if let Some(slave) = End::slave_of(&description).filter(|_| offset.is_none()) {
+        return slave.read(kernel, &description, buffers);
+    }
 
     // A read beyond the end of the file finds that, even if it is not aligned.
     if let Err(error) = check_alignment(&description, buffers, offset)
@@ -174,6 +177,9 @@ fn write_buffers(
     }
     if let Some(mut file) = description.downcast::<ThreadName>() {
         return rename_thread(kernel, &mut file, buffers);
+    }
+    if let Some(outcome) = End::slave_of(&description).and_then(|slave| slave.check_write(kernel)) {
+        return outcome;
     }
 
     let put = |context: &mut Context<'_>, bytes| description.write(context, offset, bytes);

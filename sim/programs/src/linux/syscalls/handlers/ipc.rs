@@ -1,7 +1,8 @@
 //! System V's shared memory and semaphores.
 
 use libc::{
-    CLOCK_REALTIME, GETALL, GETPID, GETVAL, IPC_RMID, IPC_STAT, SETALL, SETVAL, SHM_RDONLY, c_int,
+    CLOCK_REALTIME, GETALL, GETPID, GETVAL, IPC_RMID, IPC_STAT, SETALL, SETVAL, SHM_EXEC,
+    SHM_HUGETLB, SHM_RDONLY, SHM_REMAP, SHM_RND, c_int,
 };
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
@@ -9,8 +10,8 @@ use zerocopy::FromZeros as _;
 use super::memory::{map_real_descriptor, munmap};
 use crate::linux::{
     abi::{
-        MapFlags, ProtFlags, SECOND_NS, SegmentStatus, SemaphoreOperation, SemaphoreStatus,
-        Timespec, UserPtr, Variadic,
+        MapFlags, PAGE_BYTES, ProtFlags, SECOND_NS, SegmentStatus, SemaphoreOperation,
+        SemaphoreStatus, Timespec, UserPtr, Variadic,
     },
     kernel::{
         ipc::{MAX_OBJECTS, MAX_SEMAPHORES, Segment, Semaphore, SemaphoreSet},
@@ -40,6 +41,11 @@ fn check_space(kernel: &mut Kernel, id: Result<c_int, Errno>) -> Result<c_int, E
 }
 
 pub(crate) fn shmget(kernel: &mut Kernel, key: c_int, length: u64, flags: c_int) -> Outcome {
+    // The machine has no huge pages.
+    if flags & SHM_HUGETLB != 0 {
+        return Err(Errno::ENOMEM);
+    }
+
     purge_segments(kernel);
     let owner = kernel.credentials().owner();
     let id = kernel
@@ -52,6 +58,12 @@ pub(crate) fn shmget(kernel: &mut Kernel, key: c_int, length: u64, flags: c_int)
 }
 
 pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_int) -> Outcome {
+    if flags & SHM_REMAP != 0 {
+        return kernel
+            .recorder
+            .refuse("a segment in place of a mapping (SHM_REMAP)", Errno::EINVAL);
+    }
+
     purge_segments(kernel);
     let Segment { ref memory, length, .. } = *kernel.machine.segments.get(id)?;
     kernel.session.watch_segment(memory);
@@ -64,9 +76,13 @@ pub(crate) fn shmat(kernel: &mut Kernel, id: c_int, address: UserPtr, flags: c_i
 
     let mut access = ProtFlags::PROT_READ;
     access.set(ProtFlags::PROT_WRITE, is_writable);
-    let mut flags = MapFlags::MAP_SHARED;
-    flags.set(MapFlags::MAP_FIXED_NOREPLACE, !address.is_null());
-    map_real_descriptor(kernel, address, length, access, flags, 0, Some(Backing::Segment(id)))
+    access.set(ProtFlags::PROT_EXEC, flags & SHM_EXEC != 0);
+
+    let excess = if flags & SHM_RND == 0 { 0 } else { address.address() % PAGE_BYTES };
+    let address = UserPtr::new(address.address() - excess);
+    let mut placement = MapFlags::MAP_SHARED;
+    placement.set(MapFlags::MAP_FIXED_NOREPLACE, !address.is_null());
+    map_real_descriptor(kernel, address, length, access, placement, 0, Some(Backing::Segment(id)))
 }
 
 pub(crate) fn shmdt(kernel: &mut Kernel, start: UserPtr) -> Outcome {

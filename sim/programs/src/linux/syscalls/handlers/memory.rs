@@ -44,9 +44,15 @@ pub(crate) fn mmap(
     let mut is_unchanged = flags.contains(MapFlags::MAP_ANONYMOUS);
     flags -= MapFlags::MAP_LOCKED | MapFlags::MAP_POPULATE;
 
+    let mut path = None;
     let backing = if let Some(description) = mapped_description(kernel, flags, fd)? {
         open_for_mapping(kernel, &description, is_shared, access)?;
-        is_unchanged = fd.0 as u64 == REAL_DESCRIPTOR;
+
+        // `maps` must name a file that has a copy in the page cache, so the address of that mapping is needed.
+        let copied =
+            description.own_file().filter(|file| kernel.page_cache.mapped_file(file.key).is_some());
+        path = copied.and_then(|file| file.absolute().ok());
+        is_unchanged = fd.0 as u64 == REAL_DESCRIPTOR && path.is_none();
         description.own_file().map(|file| Backing::File(file.key))
     } else {
         check_anonymous(kernel, length, access, flags)?;
@@ -73,7 +79,14 @@ pub(crate) fn mmap(
     if is_unchanged && !is_shared && !hides_shared {
         return Ok(Reply::Pass);
     }
-    map_real_descriptor(kernel, hint, length, access, flags, offset, backing.filter(|_| is_shared))
+
+    let backing = backing.filter(|_| is_shared);
+    let reply = map_real_descriptor(kernel, hint, length, access, flags, offset, backing)?;
+    if let Reply::Value(start) = reply {
+        let addresses = pages(start.cast_unsigned(), length);
+        kernel.threads.process().memory.set_path(addresses, path.as_deref());
+    }
+    Ok(reply)
 }
 
 /// Refuses the anonymous memory that a common Linux does. An absurd length must fail at once, and not when it is touched.
@@ -150,6 +163,7 @@ pub(crate) fn munmap(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcom
     release_code(kernel, start, length);
     let (thread, process) = kernel.threads.thread_and_process();
     let addresses = pages(start.address(), length);
+    process.memory.set_path(addresses.clone(), None);
     if process.memory.shared_within(addresses.clone()).next().is_none() {
         return Ok(Reply::Pass);
     }

@@ -33,6 +33,7 @@ pub(crate) mod socket;
 pub(crate) mod splice;
 pub(crate) mod status;
 pub(crate) mod system;
+mod terminal;
 pub(crate) mod time;
 pub(crate) mod timers;
 pub(crate) mod users;

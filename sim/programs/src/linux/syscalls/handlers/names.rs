@@ -7,6 +7,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{AccessFlags, AtFlags, Fd, PathPtr, RenameFlags, UserPtr, errno_of, path_bytes},
     kernel::{
+        credentials::Capability,
         fs::{
             dentries::Anchor,
             location::{Location, OwnFile, OwnPath},
@@ -46,7 +47,8 @@ pub(crate) fn mknodat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: m
     let kind = match mode & S_IFMT {
         0 | S_IFREG | S_IFIFO => InodeKind::File,
         S_IFSOCK => InodeKind::Socket,
-        S_IFCHR | S_IFBLK | S_IFDIR => return Err(Errno::EPERM),
+        S_IFCHR | S_IFBLK => return refuse_device(kernel, directory, path),
+        S_IFDIR => return Err(Errno::EPERM),
         _ => return Err(Errno::EINVAL),
     };
 
@@ -56,6 +58,13 @@ pub(crate) fn mknodat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: m
         file.inode.make_fifo().map_err(errno_of)?;
     }
     OK
+}
+
+fn refuse_device(kernel: &mut Kernel, directory: Fd, path: PathPtr) -> Outcome {
+    let location = locate_new_file(kernel, directory, path)?;
+    kernel.require_free(location)?;
+    kernel.credentials_mut().require(Capability::Mknod)?;
+    kernel.recorder.refuse("the creation of a device", Errno::EPERM)
 }
 
 pub(crate) fn symlink(kernel: &mut Kernel, target: PathPtr, path: PathPtr) -> Outcome {
@@ -97,6 +106,7 @@ pub(crate) fn unlinkat(
     let removes_directory = !flags.is_empty();
 
     let (location, ending) = kernel.locate_name(directory, path)?;
+    check_mount(kernel, &location)?;
     let is_directory = kernel.status_at(&location)?.kind() == S_IFDIR;
     match ending {
         Ending::Dot if removes_directory => return Err(Errno::EINVAL),
@@ -116,6 +126,17 @@ pub(crate) fn unlinkat(
     let file = dentry.file().clone();
     dentry.remove();
     mark_renamed(&file, &[own])
+}
+
+/// Refuses to remove a name from a read-only mount, which Linux does before it looks the name up. The host's files are not
+/// such a mount: a program may expect to find a name missing there.
+fn check_mount(kernel: &Kernel, location: &Location) -> Result<(), Errno> {
+    match location {
+        Location::Own(own) if kernel.namespace.is_read_only(&own.parent().absolute()) => {
+            Err(Errno::EROFS)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Updates the times of a file that has gained or lost these names, and those of their directories.
@@ -154,11 +175,15 @@ pub(crate) fn renameat2(
 
     let (old, old_ending) = kernel.locate_name(old_directory, old)?;
     let (new, new_ending) = kernel.locate_name(new_directory, new)?;
+    kernel.check_directory_of(&old)?;
+    kernel.check_directory_of(&new)?;
+
     let endings = [old_ending, new_ending];
     if endings.contains(&Ending::Dot) || endings.contains(&Ending::DotDot) {
         return Err(Errno::EBUSY);
     }
 
+    check_mount(kernel, &old)?;
     let is_directory = kernel.status_at(&old)?.kind() == S_IFDIR;
     if flags == RenameFlags::RENAME_NOREPLACE && kernel.status_at(&new).is_ok() {
         return Err(Errno::EEXIST);
@@ -203,6 +228,10 @@ pub(crate) fn linkat(
     new: PathPtr,
     flags: AtFlags,
 ) -> Outcome {
+    if !(AtFlags::AT_SYMLINK_FOLLOW | AtFlags::AT_EMPTY_PATH).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let follows = flags.contains(AtFlags::AT_SYMLINK_FOLLOW);
     let old = kernel.locate(
         old_directory,
@@ -214,14 +243,19 @@ pub(crate) fn linkat(
     let new = kernel.require_free(new)?;
 
     match old {
-        _ if is_directory => Err(Errno::EPERM),
         Location::Own(old) if kernel.namespace.is_one_mount(&old, &new) => {
+            if is_directory {
+                return Err(Errno::EPERM);
+            }
             kernel.check_link(Status::at(&old)?)?;
             kernel.recorder.check_change(old.volume.link(&old.path, &new.path))?;
             let dentry = kernel.dentries.find(&new)?;
             dentry.report_link_count();
             dentry.report_creation();
             mark_renamed(dentry.file(), &[new])
+        }
+        Location::Host(path) if is_directory && kernel.namespace.is_overlaid(&path) => {
+            Err(Errno::EPERM)
         }
         _ => Err(Errno::EXDEV),
     }

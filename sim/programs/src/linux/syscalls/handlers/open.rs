@@ -54,15 +54,18 @@ pub(crate) fn openat(
     if flags.contains(OFlag::O_PATH) {
         flags &= OFlag::O_PATH | OFlag::O_CLOEXEC | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
     }
-    if flags.contains(OFlag::O_TMPFILE) {
-        return Err(Errno::ENOTSUP);
-    }
 
     let path = kernel.load_path(path)?;
+    if flags.contains(OFlag::O_TMPFILE) {
+        let location = kernel.resolve(directory, &path, LastLink::Follow)?;
+        let status = kernel.status_at(&location)?;
+        return kernel.check_searchable(status).and(Err(Errno::ENOTSUP));
+    }
+
     let creates = flags.contains(OFlag::O_CREAT);
     if creates && path.len() > 1 && path.ends_with('/') {
-        kernel.resolve(directory, path.trim_end_matches('/'), LastLink::Keep)?;
-        return Err(Errno::EISDIR);
+        let location = kernel.resolve(directory, path.trim_end_matches('/'), LastLink::Keep)?;
+        return kernel.check_directory_of(&location).and(Err(Errno::EISDIR));
     }
 
     // An exclusive creation does not follow a link, so even one that dangles makes it fail.
@@ -84,9 +87,9 @@ pub(crate) fn openat(
             dentry.report_creation();
             value(kernel.install_named(file, Some(dentry), flags)?)
         }
-        (Err(error), Location::System(path)) => {
+        (Err(Errno::ENOENT), Location::System(path)) => {
             kernel.report_missing(&path);
-            Err(error)
+            Err(Errno::ENOENT)
         }
         (Err(error), _) => Err(error),
     }
@@ -137,6 +140,11 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
             None => reopen_stream(kernel, description, flags),
         },
         (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
+        (Some(SystemFile::Terminal(node)), _) => value(kernel.open_terminal(node, flags)?),
+        (Some(SystemFile::ProcessText(text)), _) if !writes => {
+            let text = text.generate(kernel).ok_or(Errno::ENOENT)?;
+            value(kernel.install(TextFile(text), flags)?)
+        }
         (Some(SystemFile::SdkOutput), _) => {
             value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
         }
@@ -227,6 +235,13 @@ fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag
 
 /// Creates a temporary file, and removes its name at once.
 pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags) -> Outcome {
+    if flags.contains(MFdFlags::MFD_HUGETLB) {
+        return kernel.recorder.refuse("a memfd of huge pages", Errno::EINVAL);
+    }
+    if !(MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let path = format!("/dev/shm/memfd:{}", kernel.next_number());
     let own = kernel.require_free(kernel.namespace.location_of(&path))?;
     let file = kernel.create_unwatched(&own, InodeKind::File, 0o777)?;

@@ -1,12 +1,13 @@
 //! The calls that start, end and wait for threads and processes.
 
 use libc::{
-    P_ALL, P_PGID, P_PID, P_PIDFD, PR_CAP_AMBIENT, PR_CAPBSET_DROP, PR_CAPBSET_READ,
-    PR_GET_CHILD_SUBREAPER, PR_GET_DUMPABLE, PR_GET_KEEPCAPS, PR_GET_NAME, PR_GET_NO_NEW_PRIVS,
-    PR_GET_PDEATHSIG, PR_GET_SECUREBITS, PR_GET_THP_DISABLE, PR_SET_CHILD_SUBREAPER,
-    PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME, PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG,
-    PR_SET_SECUREBITS, PR_SET_THP_DISABLE, PR_SET_TIMERSLACK, PR_SET_VMA, SECBIT_KEEP_CAPS,
-    W_EXITCODE, c_int, idtype_t, pid_t,
+    CLOCK_BOOTTIME, P_ALL, P_PGID, P_PID, P_PIDFD, PR_CAP_AMBIENT, PR_CAPBSET_DROP,
+    PR_CAPBSET_READ, PR_GET_CHILD_SUBREAPER, PR_GET_DUMPABLE, PR_GET_KEEPCAPS, PR_GET_NAME,
+    PR_GET_NO_NEW_PRIVS, PR_GET_PDEATHSIG, PR_GET_SECUREBITS, PR_GET_THP_DISABLE,
+    PR_GET_TIMERSLACK, PR_SET_CHILD_SUBREAPER, PR_SET_DUMPABLE, PR_SET_KEEPCAPS, PR_SET_NAME,
+    PR_SET_NO_NEW_PRIVS, PR_SET_PDEATHSIG, PR_SET_SECUREBITS, PR_SET_THP_DISABLE,
+    PR_SET_TIMERSLACK, PR_SET_VMA, RLIMIT_NPROC, SECBIT_KEEP_CAPS, W_EXITCODE, c_int, idtype_t,
+    pid_t,
 };
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
@@ -21,12 +22,21 @@ use crate::linux::{
         SignalInfo, UserPtr, Variadic, WaitPidFlag, padded,
     },
     kernel::{
+        clock::TIMER_SLACK_NS,
         credentials::Capability,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
         threads::thread::{MAX_NAME_BYTES, Wait},
     },
 };
+
+/// The flags that `wait4` and `waitid` share.
+const WAIT_FLAGS: WaitPidFlag = WaitPidFlag::WNOHANG
+    .union(WaitPidFlag::WUNTRACED)
+    .union(WaitPidFlag::WCONTINUED)
+    .union(WaitPidFlag::__WNOTHREAD)
+    .union(WaitPidFlag::__WCLONE)
+    .union(WaitPidFlag::__WALL);
 
 pub(crate) fn clone(
     kernel: &mut Kernel,
@@ -46,6 +56,7 @@ pub(crate) fn clone(
         }
         store_next_pidfd(kernel, id_in_parent.cast())?;
     }
+    check_process_limit(kernel)?;
     if !kernel.threads.has_capacity(flags) {
         return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads. No key raises this limit of the simulation; look for a fork without end"));
     }
@@ -57,12 +68,15 @@ pub(crate) fn clone(
             .recorder
             .report("clones a process, which shares nothing but memory with its creator");
     }
+    if flags.contains(CloneFlags::THREAD) && !flags.contains(CloneFlags::SHARED_STATE) {
+        kernel.recorder.report("clones a thread, which shares all with its creator");
+    }
 
     // The wait of a vfork, the pidfd and the ids are ours.
     let ids = CloneFlags::PARENT_SETTID | CloneFlags::CHILD_SETTID | CloneFlags::CHILD_CLEARTID;
     let real_flags = flags - CloneFlags::VFORK - CloneFlags::PIDFD - ids;
     let tracee = kernel.threads.thread().tracee.spawn(real_flags, stack, storage)?;
-    let (id, child) = kernel.threads.add(tracee, flags);
+    let (id, child) = kernel.threads.add(tracee, flags, kernel.clock.read(CLOCK_BOOTTIME));
 
     if flags.contains(CloneFlags::CHILD_CLEARTID) {
         child.exit_futex = id_in_child;
@@ -81,6 +95,23 @@ pub(crate) fn clone(
 
     // The child's `execve` or its end finishes a vfork.
     if flags.contains(CloneFlags::VFORK) { Ok(Reply::Park(Wait::Vfork(id))) } else { value(id) }
+}
+
+/// Applies an `RLIMIT_NPROC` that the program has lowered. It counts the threads and the zombies of a user, unless that is root.
+fn check_process_limit(kernel: &mut Kernel) -> Result<(), Errno> {
+    let limit = kernel.threads.process().limits.soft(RLIMIT_NPROC);
+    let user = kernel.credentials_mut().user.real;
+    if limit >= MAX_THREADS as u64 || user == 0 {
+        return Ok(());
+    }
+
+    let threads = &kernel.threads;
+    let mut ids = threads.visible_ids();
+    ids.extend(threads.threads_where(|_| true));
+    ids.retain(|id| {
+        threads.attributes_of(*id).is_some_and(|task| task.credentials.user.real == user)
+    });
+    if ids.len() as u64 >= limit { Err(Errno::EAGAIN) } else { Ok(()) }
 }
 
 pub(crate) fn fork(kernel: &mut Kernel) -> Outcome {
@@ -132,7 +163,8 @@ pub(crate) fn wait4(
     flags: WaitPidFlag,
     usage: UserPtr<Rusage>,
 ) -> Outcome {
-    let Some(child) = kernel.threads.ended_child(selection, flags)? else {
+    check_wait_flags(kernel, flags, WAIT_FLAGS)?;
+    let Some(child) = kernel.threads.changed_child(selection, flags | WaitPidFlag::WEXITED)? else {
         return wait_for_child(kernel, flags);
     };
 
@@ -150,11 +182,13 @@ pub(crate) fn waitid(
     flags: WaitPidFlag,
     usage: UserPtr<Rusage>,
 ) -> Outcome {
+    check_wait_flags(kernel, flags, WAIT_FLAGS | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT)?;
+    if !flags.intersects(WaitPidFlag::WEXITED | WaitPidFlag::WSTOPPED | WaitPidFlag::WCONTINUED) {
+        return Err(Errno::EINVAL);
+    }
+
     let mut pidfd = None;
     let selection = match kind {
-        _ if !flags.contains(WaitPidFlag::WEXITED) => {
-            return kernel.recorder.refuse("a wait for a stopped process", Errno::EINVAL);
-        }
         P_ALL => Selection::Others,
         P_PID => id.into(),
         P_PGID => id.wrapping_neg().into(),
@@ -165,7 +199,7 @@ pub(crate) fn waitid(
         _ => return Err(Errno::EINVAL),
     };
 
-    let Some(child) = kernel.threads.ended_child(selection, flags)? else {
+    let Some(child) = kernel.threads.changed_child(selection, flags)? else {
         kernel.store_optional(result, &SignalInfo::new_zeroed())?;
         if let Some(pidfd) = pidfd.filter(|_| !flags.contains(WaitPidFlag::WNOHANG)) {
             if pidfd.flags().contains(OFlag::O_NONBLOCK) {
@@ -181,6 +215,17 @@ pub(crate) fn waitid(
     }
     kernel.store_optional(usage, &Rusage::of(child.cpu_time))?;
     kernel.store_optional(result, &SignalInfo::of_child(child.id, child.status))
+}
+
+fn check_wait_flags(
+    kernel: &mut Kernel,
+    flags: WaitPidFlag,
+    known: WaitPidFlag,
+) -> Result<(), Errno> {
+    if flags.contains(WaitPidFlag::__WNOTHREAD) {
+        kernel.recorder.report("waits with __WNOTHREAD, but sees the children of all its threads");
+    }
+    if known.contains(flags) { Ok(()) } else { Err(Errno::EINVAL) }
 }
 
 fn wait_for_child(kernel: &mut Kernel, flags: WaitPidFlag) -> Outcome {
@@ -249,10 +294,26 @@ pub(crate) fn prctl(
         PR_CAPBSET_DROP => drop_from_bounding_set(kernel, argument.get()),
         PR_CAP_AMBIENT => use_ambient_set(kernel, argument.get(), third, [fourth, fifth]),
 
-        // The machine has no core dumps or huge pages, and any timer may be late.
-        PR_GET_DUMPABLE => value(1),
-        PR_SET_VMA | PR_SET_THP_DISABLE | PR_GET_THP_DISABLE | PR_SET_DUMPABLE
-        | PR_SET_TIMERSLACK => OK,
+        PR_GET_DUMPABLE => value(process.is_dumpable),
+        PR_SET_DUMPABLE if argument.get::<u64>() > 1 => Err(Errno::EINVAL),
+        PR_SET_DUMPABLE => {
+            process.is_dumpable = argument.get::<u64>() == 1;
+            OK
+        }
+        PR_GET_THP_DISABLE => value(process.refuses_huge_pages),
+        PR_SET_THP_DISABLE => {
+            process.refuses_huge_pages = argument.get::<u64>() != 0;
+            OK
+        }
+        PR_GET_TIMERSLACK => value(thread.attributes.timer_slack),
+        PR_SET_TIMERSLACK => {
+            let slack = Some(argument.get()).filter(|slack| *slack > 0);
+            thread.attributes.timer_slack = slack.unwrap_or(TIMER_SLACK_NS);
+            OK
+        }
+
+        // Many kernels are built without names for anonymous memory, so runtimes only try this.
+        PR_SET_VMA => Err(Errno::EINVAL),
         _ => kernel.recorder.refuse(format_args!("the prctl option {option}"), Errno::EINVAL),
     }
 }

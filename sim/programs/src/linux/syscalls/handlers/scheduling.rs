@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use libc::{
-    PRIO_PROCESS, SCHED_BATCH, SCHED_FIFO, SCHED_IDLE, SCHED_OTHER, SCHED_RESET_ON_FORK, SCHED_RR,
-    c_int, pid_t,
+    PRIO_PGRP, PRIO_PROCESS, PRIO_USER, RLIMIT_NICE, RLIMIT_RTPRIO, SCHED_BATCH, SCHED_FIFO,
+    SCHED_IDLE, SCHED_OTHER, SCHED_RESET_ON_FORK, SCHED_RR, c_int, pid_t,
 };
 use nix::errno::Errno;
 
@@ -13,16 +13,38 @@ use crate::linux::{
     kernel::{
         routines::call::{OK, Outcome, value},
         state::Kernel,
-        threads::{process::INIT_ID, scheduler::QUANTUM_NS, thread::ThreadAttributes},
+        threads::{scheduler::QUANTUM_NS, thread::ThreadAttributes},
     },
 };
 
 const NICENESS: RangeInclusive<c_int> = -20..=19;
 const MAX_REALTIME_PRIORITY: c_int = 99;
 
-fn attributes_of(kernel: &mut Kernel, thread: pid_t) -> Result<&mut ThreadAttributes, Errno> {
+/// A priority for I/O has its class above this bit, and its level in that class below.
+const IO_CLASS_SHIFT: c_int = 13;
+const IO_LEVELS: c_int = 8;
+const IO_CLASS_NONE: c_int = 0;
+const IO_CLASS_REALTIME: c_int = 1;
+const IO_CLASS_BEST_EFFORT: c_int = 2;
+const IO_CLASS_IDLE: c_int = 3;
+
+/// Returns the id that an argument names, where zero stands for the current thread.
+fn id_of(kernel: &Kernel, thread: pid_t) -> Result<Id, Errno> {
     let id = Id::try_from(thread).map_err(|_| Errno::EINVAL)?;
-    Ok(&mut kernel.threads.named_thread(id)?.attributes)
+    Ok(if id == 0 { kernel.threads.thread_id() } else { id })
+}
+
+fn attributes_of(kernel: &Kernel, thread: pid_t) -> Result<&ThreadAttributes, Errno> {
+    kernel.threads.attributes_of(id_of(kernel, thread)?).ok_or(Errno::ESRCH)
+}
+
+/// Changes the attributes of a thread, if the caller may. Those of a zombie no longer matter.
+fn adjust(kernel: &mut Kernel, id: Id, change: impl FnOnce(&mut ThreadAttributes)) -> Outcome {
+    kernel.check_adjustment(id)?;
+    if let Ok(thread) = kernel.threads.named_thread(id) {
+        change(&mut thread.attributes);
+    }
+    OK
 }
 
 fn priorities_of(policy: c_int) -> Result<RangeInclusive<c_int>, Errno> {
@@ -40,20 +62,20 @@ pub(crate) fn sched_yield(kernel: &mut Kernel) -> Outcome {
 
 pub(crate) fn sched_getaffinity(
     kernel: &mut Kernel,
-    thread: Id,
+    thread: pid_t,
     capacity: u32,
     result: UserPtr<u64>,
 ) -> Outcome {
     if (capacity as usize) < size_of::<u64>() {
         return Err(Errno::EINVAL);
     }
-    let cores = kernel.threads.named_thread(thread)?.attributes.cores;
+    let cores = attributes_of(kernel, thread).map_err(|_| Errno::ESRCH)?.cores;
     kernel.store(result, &cores).and(value(size_of::<u64>()))
 }
 
 pub(crate) fn sched_setaffinity(
     kernel: &mut Kernel,
-    thread: Id,
+    thread: pid_t,
     _length: u32,
     first_byte: UserPtr,
 ) -> Outcome {
@@ -61,8 +83,8 @@ pub(crate) fn sched_setaffinity(
     if cores == 0 {
         return Err(Errno::EINVAL);
     }
-    kernel.threads.named_thread(thread)?.attributes.cores = cores;
-    OK
+    let id = id_of(kernel, thread).map_err(|_| Errno::ESRCH)?;
+    adjust(kernel, id, |attributes| attributes.cores = cores)
 }
 
 pub(crate) fn getcpu(kernel: &mut Kernel, core: UserPtr<u32>, numa_node: UserPtr<u32>) -> Outcome {
@@ -72,9 +94,6 @@ pub(crate) fn getcpu(kernel: &mut Kernel, core: UserPtr<u32>, numa_node: UserPtr
 }
 
 pub(crate) fn sched_getscheduler(kernel: &mut Kernel, thread: pid_t) -> Outcome {
-    if thread.cast_unsigned() == INIT_ID {
-        return value(SCHED_OTHER);
-    }
     value(attributes_of(kernel, thread)?.policy)
 }
 
@@ -85,16 +104,18 @@ pub(crate) fn sched_setscheduler(
     priority: UserPtr<c_int>,
 ) -> Outcome {
     let priority = kernel.load(priority)?;
-    let attributes = attributes_of(kernel, thread)?;
+    attributes_of(kernel, thread)?;
     if !priorities_of(policy & !SCHED_RESET_ON_FORK)?.contains(&priority) {
         return Err(Errno::EINVAL);
+    }
+    if priority > 0 && priority as u64 <= kernel.threads.process().limits.soft(RLIMIT_RTPRIO) {
+        return kernel.recorder.refuse("a real-time priority", Errno::EPERM);
     }
     if priority > 0 {
         return Err(Errno::EPERM);
     }
 
-    attributes.policy = policy;
-    OK
+    adjust(kernel, id_of(kernel, thread)?, |attributes| attributes.policy = policy)
 }
 
 pub(crate) fn sched_getparam(
@@ -132,23 +153,86 @@ pub(crate) fn sched_rr_get_interval(
     kernel.store(result, &Timespec::from_nanos(QUANTUM_NS))
 }
 
-fn niceness_of(kernel: &mut Kernel, which: u32, id: Id) -> Result<&mut c_int, Errno> {
-    if which != PRIO_PROCESS {
-        return kernel.recorder.refuse("the priority of a group or a user", Errno::EINVAL);
-    }
-    Ok(&mut kernel.threads.named_thread(id)?.attributes.niceness)
+/// Returns the ids that the first arguments of `getpriority` select: one thread, or those of a group or a user. There is at least one.
+fn select(kernel: &mut Kernel, which: u32, id: Id) -> Result<Vec<Id>, Errno> {
+    let or_own = |own| if id == 0 { own } else { id };
+    let group = or_own(kernel.threads.process().group);
+    let user = or_own(kernel.credentials_mut().user.real);
+
+    let threads = &kernel.threads;
+    let mut ids = match which {
+        PRIO_PROCESS => vec![or_own(threads.thread_id())],
+        PRIO_PGRP => threads.threads_where(|thread| {
+            threads.find_process(thread.process()).is_some_and(|process| process.group == group)
+        }),
+        PRIO_USER => {
+            threads.threads_where(|thread| thread.attributes.credentials.user.real == user)
+        }
+        _ => return Err(Errno::EINVAL),
+    };
+    ids.retain(|id| threads.attributes_of(*id).is_some());
+    if ids.is_empty() { Err(Errno::ESRCH) } else { Ok(ids) }
 }
 
-/// The result is positive, so that it does not look like an error.
+/// Returns the least value among the selected threads, which is the highest priority.
+fn least_of(
+    kernel: &mut Kernel,
+    which: u32,
+    id: Id,
+    field: fn(&ThreadAttributes) -> c_int,
+) -> Result<c_int, Errno> {
+    let ids = select(kernel, which, id)?.into_iter();
+    ids.filter_map(|id| kernel.threads.attributes_of(id).map(field)).min().ok_or(Errno::ESRCH)
+}
+
+/// Returns a niceness as `getpriority` and `RLIMIT_NICE` have it. That is positive, so that it does not look like an error.
+fn rank_of(niceness: c_int) -> u64 {
+    (NICENESS.end() + 1 - niceness) as u64
+}
+
 pub(crate) fn getpriority(kernel: &mut Kernel, which: u32, id: Id) -> Outcome {
-    value(NICENESS.end() + 1 - *niceness_of(kernel, which, id)?)
+    value(rank_of(least_of(kernel, which, id, |attributes| attributes.niceness)?))
 }
 
 pub(crate) fn setpriority(kernel: &mut Kernel, which: u32, id: Id, new: c_int) -> Outcome {
-    let niceness = niceness_of(kernel, which, id)?;
-    if new < *niceness {
+    let new = new.clamp(*NICENESS.start(), *NICENESS.end());
+
+    // One thread that refuses does not keep the others from changing.
+    let mut outcome = OK;
+    for id in select(kernel, which, id)? {
+        if let Err(error) = set_niceness(kernel, id, new) {
+            outcome = Err(error);
+        }
+    }
+    outcome
+}
+
+fn set_niceness(kernel: &mut Kernel, id: Id, new: c_int) -> Outcome {
+    kernel.check_adjustment(id)?;
+    if let Some(thread) = kernel.threads.find_thread(id)
+        && let Some(process) = kernel.threads.find_process(thread.process())
+        && new < thread.attributes.niceness
+        && rank_of(new) > process.limits.soft(RLIMIT_NICE)
+    {
         return Err(Errno::EACCES);
     }
-    *niceness = new.min(*NICENESS.end());
+    adjust(kernel, id, |attributes| attributes.niceness = new)
+}
+
+/// The calls on I/O number the kinds of selection from one.
+pub(crate) fn ioprio_get(kernel: &mut Kernel, which: u32, id: Id) -> Outcome {
+    value(least_of(kernel, which.wrapping_sub(1), id, |attributes| attributes.io_priority)?)
+}
+
+pub(crate) fn ioprio_set(kernel: &mut Kernel, which: u32, id: Id, priority: c_int) -> Outcome {
+    match (priority >> IO_CLASS_SHIFT, priority & ((1 << IO_CLASS_SHIFT) - 1)) {
+        (IO_CLASS_REALTIME, _) => return Err(Errno::EPERM),
+        (IO_CLASS_NONE, 0) | (IO_CLASS_BEST_EFFORT, 0..IO_LEVELS) | (IO_CLASS_IDLE, _) => {}
+        _ => return Err(Errno::EINVAL),
+    }
+
+    for id in select(kernel, which.wrapping_sub(1), id)? {
+        adjust(kernel, id, |attributes| attributes.io_priority = priority)?;
+    }
     OK
 }

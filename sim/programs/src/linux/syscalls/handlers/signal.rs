@@ -78,7 +78,7 @@ pub(crate) fn kill(kernel: &mut Kernel, selection: Selection, number: c_int) -> 
         return Err(if is_init { Errno::EPERM } else { Errno::ESRCH });
     }
 
-    targets.retain(|id| kernel.check_signal(*id).is_ok());
+    targets.retain(|id| kernel.check_signal(*id, number).is_ok());
     if targets.is_empty() {
         return Err(Errno::EPERM);
     }
@@ -244,6 +244,10 @@ pub(crate) fn signalfd4(
     _set_bytes: usize,
     flags: OFlag,
 ) -> Outcome {
+    if !(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK).contains(flags) {
+        return Err(Errno::EINVAL);
+    }
+
     let set = kernel.load(set)?;
     if fd == Fd(-1) {
         return value(kernel.install(SignalFd::new(set), flags | OFlag::O_RDWR)?);

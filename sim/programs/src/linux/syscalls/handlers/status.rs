@@ -1,7 +1,7 @@
 //! The calls that describe files and list directories.
 
 use harness::guest::Volume;
-use libc::{EXT4_SUPER_MAGIC, PROC_SUPER_MAGIC, c_int};
+use libc::{DEVPTS_SUPER_MAGIC, EXT4_SUPER_MAGIC, PROC_SUPER_MAGIC, c_int};
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
@@ -85,6 +85,11 @@ fn store_file_system(
     if kernel.namespace.mounts().is_some() && path.and_then(|it| within(it, "/proc")).is_some() {
         status.magic = PROC_SUPER_MAGIC;
     }
+
+    // An older glibc opens no terminal without this.
+    if path.and_then(|path| within(path, "/dev/pts")).is_some() {
+        status.magic = DEVPTS_SUPER_MAGIC;
+    }
     kernel.store(result, &status)
 }
 
@@ -128,7 +133,8 @@ pub(crate) fn faccessat2(
     wanted: AccessFlags,
     flags: AtFlags,
 ) -> Outcome {
-    if !AccessFlags::all().contains(wanted) {
+    let known = AtFlags::AT_EACCESS | AtFlags::AT_SYMLINK_NOFOLLOW | AtFlags::AT_EMPTY_PATH;
+    if !AccessFlags::all().contains(wanted) || !known.contains(flags) {
         return Err(Errno::EINVAL);
     }
     let location = kernel.locate(directory, path, flags.into())?;

@@ -1,6 +1,10 @@
 //! The calls that describe the machine and its limits. Their answers are the same on every host.
 
-use libc::{CLOCK_BOOTTIME, RLIMIT_NOFILE, RLIMIT_STACK};
+use libc::{
+    CLOCK_BOOTTIME, GRND_INSECURE, GRND_NONBLOCK, GRND_RANDOM, RLIMIT_AS, RLIMIT_CPU, RLIMIT_DATA,
+    RLIMIT_MEMLOCK, RLIMIT_SIGPENDING, RLIMIT_STACK,
+};
+use nix::errno::Errno;
 use zerocopy::FromZeros as _;
 
 use crate::linux::{
@@ -8,14 +12,27 @@ use crate::linux::{
     kernel::{
         routines::call::{Outcome, value},
         state::Kernel,
-        threads::limits::default_limit,
+        threads::limits::{RESOURCES, default_limit},
     },
 };
 
 /// The most random bytes that one call returns.
 const MAX_RANDOM_BYTES: usize = 1 << 20;
 
-pub(crate) fn getrandom(kernel: &mut Kernel, buffer: UserPtr, length: usize) -> Outcome {
+/// The limits that only read back. The others are enforced, or concern what neither Linux nor a program can exceed here.
+const UNENFORCED_LIMITS: [u32; 6] =
+    [RLIMIT_AS, RLIMIT_CPU, RLIMIT_DATA, RLIMIT_MEMLOCK, RLIMIT_SIGPENDING, RLIMIT_STACK];
+
+pub(crate) fn getrandom(
+    kernel: &mut Kernel,
+    buffer: UserPtr,
+    length: usize,
+    flags: u32,
+) -> Outcome {
+    if flags & !(GRND_NONBLOCK | GRND_RANDOM | GRND_INSECURE) != 0 {
+        return Err(Errno::EINVAL);
+    }
+
     let bytes = kernel.entropy.bytes(length.min(MAX_RANDOM_BYTES));
     kernel.store_array(buffer, &bytes).and(value(bytes.len()))
 }
@@ -61,7 +78,13 @@ pub(crate) fn prlimit64(
     old: UserPtr<Rlimit>,
 ) -> Outcome {
     let new = kernel.load_optional(new)?;
-    let (_, process) = kernel.threads.named_process(process)?;
+    if process != 0 && process != kernel.threads.process_id() {
+        kernel.check_adjustment(process)?;
+    }
+
+    // The id of any thread stands for its process. Not even root may reach an init that is not part of the program.
+    let id = kernel.threads.find_thread(process).map_or(process, |thread| thread.process());
+    let (_, process) = kernel.threads.named_process(id).map_err(|_| Errno::EPERM)?;
     let before = process.limits.get(resource)?;
 
     if let Some(mut new) = new {
@@ -72,10 +95,10 @@ pub(crate) fn prlimit64(
         }
         process.limits.set(resource, new)?;
 
-        if exceeds_stack || resource != RLIMIT_NOFILE && new.soft < default_limit(resource) {
-            kernel.recorder.report(format!(
-                "sets the resource limit {resource}, which keeps the simulation's value"
-            ));
+        let is_lowered = new.soft < default_limit(resource);
+        if exceeds_stack || is_lowered && UNENFORCED_LIMITS.contains(&resource) {
+            let (name, _) = RESOURCES[resource as usize];
+            kernel.recorder.report(format!("sets its limit on {name}, which has no effect"));
         }
     }
     kernel.store_optional(old, &before)
