@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap, ops::Range, rc::Rc};
 use libc::{c_int, clockid_t};
 use nix::errno::Errno;
 
-use super::usage::Usage;
+use super::usage::UsageHistory;
 use crate::linux::{
     abi::PAGE_BYTES,
     kernel::{
@@ -66,8 +66,7 @@ pub(crate) struct AddressSpace {
     shared: Vec<SharedRange>,
     /// The end and the path of each mapping of the node's own files, by its start. The real kernel knows only their copies.
     paths: BTreeMap<u64, (u64, Rc<str>)>,
-    /// The most bytes that `/proc` has shown as mapped, and as resident.
-    peak_usage: Cell<(u64, u64)>,
+    pub(crate) usage: Cell<UsageHistory>,
     /// Whether it has the filter that traps `mprotect`, which a fork and a new program keep.
     traps_write_access: bool,
     list_bytes: u64,
@@ -79,7 +78,7 @@ pub(crate) struct AddressSpace {
 
 impl AddressSpace {
     pub(crate) fn fork(&self) -> Self {
-        Self { published: None, ..self.clone() }
+        Self { published: None, usage: Cell::default(), ..self.clone() }
     }
 
     pub(crate) fn program(&self) -> &LoadedProgram {
@@ -91,7 +90,7 @@ impl AddressSpace {
         self.program = program;
         self.shared.clear();
         self.paths.clear();
-        self.peak_usage.take();
+        self.usage.take();
         self.published = None;
     }
 
@@ -135,17 +134,6 @@ impl AddressSpace {
     pub(crate) fn path_at(&self, address: u64) -> Option<&str> {
         let mut earlier = self.paths.range(..=address).rev();
         earlier.find(|(_, (end, _))| address < *end).map(|(_, (_, path))| &**path)
-    }
-
-    pub(crate) fn note_usage(&self, usage: Usage) {
-        self.peak_usage.update(|(mapped, resident)| {
-            (mapped.max(usage.mapped_bytes), resident.max(usage.resident_bytes()))
-        });
-    }
-
-    /// Returns the most bytes that have been noted as mapped, and as resident.
-    pub(crate) fn peak_usage(&self) -> (u64, u64) {
-        self.peak_usage.get()
     }
 
     /// Returns the parts of the shared mappings that lie within some addresses.

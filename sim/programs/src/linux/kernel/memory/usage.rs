@@ -5,7 +5,7 @@
 
 use std::{fmt::Write as _, ops::Range};
 
-use crate::linux::abi::{PAGE_BYTES, STACK_BYTES};
+use crate::linux::abi::{PAGE_BYTES, SECOND_NS, STACK_BYTES};
 
 /// What a stack counts as. Linux starts the main one with this much, and few threads touch more.
 const USED_STACK_BYTES: u64 = 132 << 10;
@@ -17,6 +17,38 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 const MIN_RESERVATION_BYTES: u64 = 1 << 30;
 /// A process claims at most this part of the machine, so that an estimate never sets off a server's alarm on memory.
 const SHARES_OF_MACHINE: u64 = 8;
+/// The number of a process's estimates that are always fresh. A test asks a few times, and a server's monitor without end.
+const FRESH_ESTIMATES: u64 = 32;
+/// How long a later one is reused. Redis reads `stat` ten times a second, and fresh ones would add a tenth to its cost.
+const MAX_AGE_NS: u64 = 5 * SECOND_NS;
+
+/// The estimates that `/proc` has shown for one program.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct UsageHistory {
+    pub(crate) peak_mapped_bytes: u64,
+    pub(crate) peak_resident_bytes: u64,
+    latest: Usage,
+    /// The uptime of the latest.
+    latest_at: u64,
+    count: u64,
+}
+
+impl UsageHistory {
+    pub(crate) fn with(self, usage: Usage, now: u64) -> Self {
+        Self {
+            peak_mapped_bytes: self.peak_mapped_bytes.max(usage.mapped_bytes),
+            peak_resident_bytes: self.peak_resident_bytes.max(usage.resident_bytes()),
+            latest: usage,
+            latest_at: now,
+            count: self.count + 1,
+        }
+    }
+
+    /// Returns the latest estimate, if that will do for a process that is polled.
+    pub(crate) fn reusable(self, now: u64) -> Option<Usage> {
+        (self.count >= FRESH_ESTIMATES && now < self.latest_at + MAX_AGE_NS).then_some(self.latest)
+    }
+}
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Usage {

@@ -78,7 +78,7 @@ impl<'a> Task<'a> {
     fn usage(&self) -> Usage {
         let maps = self.thread.and_then(|thread| thread.tracee.mappings());
         let usage = Usage::of(&maps.unwrap_or_default(), self.kernel.memory_bytes);
-        self.process.memory.note_usage(usage);
+        self.process.memory.usage.update(|history| history.with(usage, self.kernel.clock.now()));
         usage
     }
 
@@ -95,7 +95,8 @@ impl<'a> Task<'a> {
         let ThreadAttributes { name, niceness, blocked, .. } = attributes;
         let Process { group, session, .. } = process;
         let (terminal, foreground) = self.terminal().unwrap_or((0, -1));
-        let usage = self.usage();
+        let recent = process.memory.usage.get().reusable(self.kernel.clock.now());
+        let usage = recent.unwrap_or_else(|| self.usage());
 
         let own = self.thread.filter(|_| self.is_thread);
         let ticks = own.map_or(process.cpu_time(), Thread::cpu_time) / CLOCK_TICK_NS;
@@ -184,11 +185,11 @@ impl<'a> Task<'a> {
 
     fn memory_fields(&self) -> [(&'static str, String); 9] {
         let usage = self.usage();
-        let (peak_mapped, peak_resident) = self.process.memory.peak_usage();
+        let history = self.process.memory.usage.get();
         let fields = [
-            ("VmPeak", peak_mapped),
+            ("VmPeak", history.peak_mapped_bytes),
             ("VmSize", usage.mapped_bytes),
-            ("VmHWM", peak_resident),
+            ("VmHWM", history.peak_resident_bytes),
             ("VmRSS", usage.resident_bytes()),
             ("RssAnon", usage.anonymous_bytes),
             ("RssFile", usage.file_bytes),
