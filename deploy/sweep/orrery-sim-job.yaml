@@ -41,10 +41,8 @@ spec:
             - |
               shard=$((JOB_COMPLETION_INDEX + 1))
               exec orrery-sim run test.toml --seeds 10000 --jobs 4 --shard "$shard/16" --out "/shards/$shard.json" --resume
-          # orrery-sim traces its programs, and turns their address randomization off.
+          # orrery-sim turns the address randomization of its programs off, which the default profile forbids.
           securityContext:
-            capabilities:
-              add: [SYS_PTRACE]
             seccompProfile:
               type: Unconfined
           resources:

@@ -87,7 +87,7 @@ fn machine_that_forbids_ptrace() {
 
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("does not allow ptrace"), "{text}");
-    assert!(text.contains("--cap-add SYS_PTRACE"), "{text}");
+    assert!(text.contains("kernel.yama.ptrace_scope"), "{text}");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Programs under the supervisor.
 
 mod bad_input;
+mod busy;
 mod calls;
 mod coverage;
 mod crashes;
@@ -12,4 +13,5 @@ mod network;
 mod nondeterminism;
 mod outages;
 mod probe;
+mod processor;
 mod time;

@@ -8,7 +8,7 @@ use std::{
 
 use programs::exec::Command;
 
-use super::probe::{Test, can_trap_cpuid, executable, probe, require_support, run_for_real};
+use super::probe::{Test, executable, probe, require_support, run_for_real};
 
 macro_rules! sources {
     ($($case:ident),+ $(,)?) => {$(
@@ -47,15 +47,9 @@ fn identity_of_the_machine() {
 }
 
 #[test]
-fn rdrand_is_hidden_or_reported() {
+fn rdrand_is_hidden() {
     require_support!();
-    if can_trap_cpuid() {
-        Test::of(probe("processor_features")).repeats();
-    } else {
-        let not_checked = Test::of(probe("identity")).sim.doctor().unwrap().not_checked;
-        assert!(not_checked.iter().any(|line| line.contains("RDRAND")), "{not_checked:?}");
-        crate::skip("hiding RDRAND needs a processor that can trap CPUID (`cpuid_fault`)");
-    }
+    assert_eq!(Test::of(probe("processor_features")).repeats(), [""; 0]);
 }
 
 #[test]

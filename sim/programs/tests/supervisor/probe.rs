@@ -53,10 +53,6 @@ pub fn run_for_real(case: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-pub fn can_trap_cpuid() -> bool {
-    std::fs::read_to_string("/proc/cpuinfo").unwrap().contains("cpuid_fault")
-}
-
 /// A simulation whose regressions go to a temporary directory.
 pub struct Test {
     pub sim: Sim<Roles>,
@@ -77,12 +73,9 @@ impl Test {
         Self::new(|sim| sim.role(program.role("node", 1..=1)).duration(Duration::from_secs(1)))
     }
 
-    /// Runs twice without faults, and returns what was not checked, except for the limits of this processor.
+    /// Runs twice without faults, and returns what was not checked.
     pub fn repeats(&self) -> Vec<String> {
-        let diagnosis = self.sim.doctor().unwrap_or_else(|failure| panic!("{failure}"));
-        let mut not_checked = diagnosis.not_checked;
-        not_checked.retain(|line| can_trap_cpuid() || !line.contains("RDRAND"));
-        not_checked
+        self.sim.doctor().unwrap_or_else(|failure| panic!("{failure}")).not_checked
     }
 
     pub fn failure(&self) -> Box<Failure> {

@@ -2,16 +2,20 @@
 //!
 //! | Module | Finds |
 //! | --- | --- |
+//! | [`dispatch_table`] | The table through which CPython reaches the code of each bytecode |
 //! | [`functions`], [`go`] | The bounds of functions, in tables that stripping leaves |
 //! | [`interpreter`] | The dynamic loader that a program names |
+//! | [`leaks`] | The instructions that reveal the host's processor |
 //! | [`points`] | The instructions before which a thread may stall |
 //! | [`stores`](mod@stores) | The memory that an instruction writes |
 //! | [`symbols`], [`unwind`] | The frames of a stack, with their source lines |
 
+mod dispatch_table;
 mod elf;
 mod functions;
 mod go;
 mod interpreter;
+mod leaks;
 mod points;
 mod runtime;
 mod stores;
@@ -19,7 +23,9 @@ mod symbols;
 mod unwind;
 
 pub(crate) use self::{
+    dispatch_table::EvalLoop,
     interpreter::Interpreter,
+    leaks::{Leak, LeakKind, Leaks},
     points::{Analysis, Group, Point, PointKind, is_steppable},
     runtime::is_runtime_library,
     stores::{AddressRegisters, stores},

@@ -20,6 +20,7 @@ use super::{
     elf::{Elf, displacement, first_variable, text_segment},
     functions::{UnwindTable, containing},
     go::GoTable,
+    leaks::opcode_address,
     runtime::{is_go_runtime, standard_library},
 };
 
@@ -92,49 +93,11 @@ impl Analysis {
     }
 
     fn of_elf(elf: &Elf<'_>) -> Option<Self> {
-        let mut sweep = Sweep::new(elf)?;
-        let mut accepted = Vec::new();
+        let Code { displacement, has_goroutines, functions } = Code::of(elf)?;
 
-        let go = GoTable::read(elf);
-        if let Some(go) = &go {
-            for (addresses, record) in &go.functions {
-                let is_runtime = go.name(*record).is_none_or(is_go_runtime);
-                accepted.extend(sweep.function(addresses, Language::Go, is_runtime));
-            }
-            if (go.functions.len() - accepted.len()) * GO_FUNCTIONS_PER_FAILURE > go.functions.len()
-            {
-                accepted.clear();
-            }
-        }
-
-        let has_goroutines =
-            !accepted.is_empty() && go.is_some_and(|go| go.has_goroutine_register());
-
-        let library = standard_library(elf).unwrap_or_default();
-        for (addresses, _) in &UnwindTable::read(elf).functions {
-            let is_runtime = containing(&library, addresses.start).is_some();
-            accepted.extend(sweep.function(addresses, Language::Native, is_runtime));
-        }
-
-        accepted.sort_by_key(|function| function.addresses.start);
-        sweep.loads.sort_unstable();
-        sweep.pointers.sort_unstable();
-
-        let mut analysis =
-            Self { displacement: sweep.displacement, has_goroutines, ..Self::default() };
-        let mut end_of_previous = 0;
-        for Function { addresses, points } in accepted {
-            // A pointer to its first byte is one to the function.
-            let has_data = has_any(&sweep.loads, addresses.clone())
-                || has_any(&sweep.pointers, addresses.start + 1..addresses.end);
-            if has_data || addresses.start < end_of_previous {
-                continue;
-            }
-
-            end_of_previous = addresses.end;
-            for (group, point) in points {
-                analysis.groups[group.index()].push(point);
-            }
+        let mut analysis = Self { displacement, has_goroutines, ..Self::default() };
+        for (group, point) in functions.into_iter().flat_map(|function| function.points) {
+            analysis.groups[group.index()].push(point);
         }
         Some(analysis)
     }
@@ -175,6 +138,59 @@ impl Analysis {
     }
 }
 
+/// The functions of a file that hold no data, in ascending order. The other fields are those of its [`Analysis`].
+pub(super) struct Code {
+    pub(super) displacement: u64,
+    has_goroutines: bool,
+    pub(super) functions: Vec<Function>,
+}
+
+impl Code {
+    pub(super) fn of(elf: &Elf<'_>) -> Option<Self> {
+        let mut sweep = Sweep::new(elf)?;
+        let mut accepted = Vec::new();
+
+        let go = GoTable::read(elf);
+        if let Some(go) = &go {
+            for (addresses, record) in &go.functions {
+                let is_runtime = go.name(*record).is_none_or(is_go_runtime);
+                accepted.extend(sweep.function(addresses, Language::Go, is_runtime));
+            }
+            if (go.functions.len() - accepted.len()) * GO_FUNCTIONS_PER_FAILURE > go.functions.len()
+            {
+                accepted.clear();
+            }
+        }
+
+        let has_goroutines =
+            !accepted.is_empty() && go.is_some_and(|go| go.has_goroutine_register());
+
+        let library = standard_library(elf).unwrap_or_default();
+        for (addresses, _) in &UnwindTable::read(elf).functions {
+            let is_runtime = containing(&library, addresses.start).is_some();
+            accepted.extend(sweep.function(addresses, Language::Native, is_runtime));
+        }
+
+        accepted.sort_by_key(|function| function.addresses.start);
+        sweep.loads.sort_unstable();
+        sweep.pointers.sort_unstable();
+
+        let mut end_of_previous = 0;
+        accepted.retain(|Function { addresses, .. }| {
+            // A pointer to its first byte is one to the function.
+            let has_data = has_any(&sweep.loads, addresses.clone())
+                || has_any(&sweep.pointers, addresses.start + 1..addresses.end);
+            if has_data || addresses.start < end_of_previous {
+                return false;
+            }
+
+            end_of_previous = addresses.end;
+            true
+        });
+        Some(Self { displacement: sweep.displacement, has_goroutines, functions: accepted })
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Language {
     Go,
@@ -182,9 +198,13 @@ enum Language {
 }
 
 /// A function that decodes.
-struct Function {
+pub(super) struct Function {
     addresses: Range<u64>,
     points: Vec<(Group, Point)>,
+    /// The addresses of the opcodes of its [leaks](super::leaks).
+    pub(super) leaks: Vec<u64>,
+    /// The addresses that it calls directly.
+    pub(super) callees: Vec<u64>,
 }
 
 /// The decoding of a file's executable segment.
@@ -240,6 +260,8 @@ impl<'a> Sweep<'a> {
             instructions.iter().filter(|instruction| is_indirect_jump(instruction)).count();
         let mut frame = FrameUse { language, has_pointer: language != Language::Native };
         let mut points = Vec::new();
+        let mut leaks = Vec::new();
+        let mut callees = Vec::new();
         let mut is_reached = true;
         let mut follows_atomic = false;
 
@@ -264,6 +286,14 @@ impl<'a> Sweep<'a> {
                 follows_atomic = is_atomic(instruction);
             }
 
+            if is_reached {
+                leaks.extend(opcode_address(instruction));
+                if instruction.op0_kind() == OpKind::NearBranch64 && is_call(instruction, addresses)
+                {
+                    callees.push(instruction.near_branch64());
+                }
+            }
+
             if matches!(
                 instruction.mnemonic(),
                 Mnemonic::Jmp | Mnemonic::Ret | Mnemonic::Ud2 | Mnemonic::Hlt
@@ -271,7 +301,7 @@ impl<'a> Sweep<'a> {
                 is_reached = indirect_jumps > 0;
             }
         }
-        Some(Function { addresses: addresses.clone(), points })
+        Some(Function { addresses: addresses.clone(), points, leaks, callees })
     }
 
     fn note_data(&mut self, instruction: &Instruction) {

@@ -1,28 +1,24 @@
 //! The code that a process has mapped, with the analyses of its files.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    ops::Range,
-    os::unix::fs::MetadataExt as _,
-    sync::{Arc, Mutex, PoisonError},
-};
-
-use xxhash_rust::xxh3::xxh3_64;
+use std::{fs, ops::Range, os::unix::fs::MetadataExt as _, sync::Arc};
 
 use super::{
+    analyses::{Analyses, read_code_file},
     processes::Processes,
     ptrace::{REGION, RealThread},
 };
 use crate::{
-    host::cache::{CacheEntry, EntryKind},
+    host::cache::EntryKind,
     linux::code::{Analysis, is_runtime_library},
 };
 
-const ANALYSIS: EntryKind = EntryKind { extension: "orrery-code", max_bytes: 256 << 20 };
-/// The maximum size of a file that is analyzed, and the number of analyses that stay in memory.
-const MAX_FILE_BYTES: u64 = 1 << 30;
-const MAX_ANALYSES: usize = 512;
+static POINTS: Analyses<Analysis> = Analyses::new(
+    EntryKind { extension: "orrery-code", max_bytes: 256 << 20 },
+    Analysis::of,
+    Analysis::encode,
+    Analysis::decode,
+);
+
 /// The name of a library among the node's own files, whose real mapping has no path.
 const OWN_LIBRARY: &str = "library";
 
@@ -52,7 +48,7 @@ pub(crate) struct CodeMap {
 /// An executable mapping.
 pub(super) struct CodeMapping {
     pub(super) addresses: Range<u64>,
-    position: u64,
+    pub(super) position: u64,
     is_writable: bool,
     pub(super) file: Option<CodeFile>,
 }
@@ -72,8 +68,7 @@ impl CodeMapping {
 
 impl CodeFile {
     pub(super) fn read(&self) -> Option<Vec<u8>> {
-        fs::metadata(&self.path).ok().filter(|metadata| metadata.len() <= MAX_FILE_BYTES)?;
-        fs::read(&self.path).ok()
+        read_code_file(&self.path)
     }
 }
 
@@ -89,7 +84,7 @@ pub(super) fn code_mappings(
     process: RealThread,
     executable: &str,
 ) -> Vec<CodeMapping> {
-    let own_file = |inode: u64| {
+    code_mappings_with(process, |inode| {
         let link = format!("/proc/{}/exe", process.0);
         if fs::metadata(&link).is_ok_and(|metadata| metadata.ino() == inode) {
             return Some(CodeFile { name: module_name(executable), path: link });
@@ -97,8 +92,14 @@ pub(super) fn code_mappings(
         let memory =
             real.memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
         Some(CodeFile { name: OWN_LIBRARY.into(), path: memory.path() })
-    };
+    })
+}
 
+/// Lists the code of a process. `own_file` finds one of the node's own files by the number of its real inode.
+pub(super) fn code_mappings_with(
+    process: RealThread,
+    own_file: impl Fn(u64) -> Option<CodeFile>,
+) -> Vec<CodeMapping> {
     let parse = |line: &str| {
         let mut fields = line.splitn(6, ' ').map(str::trim);
         let (start, end) = fields.next()?.split_once('-')?;
@@ -140,7 +141,7 @@ pub(super) fn read_code_map(
 
         if !mapping.is_writable
             && (has_runtime || !is_runtime_library(&file.name))
-            && let Some(analysis) = analysis_of(file)
+            && let Some(analysis) = POINTS.of(&file.path)
         {
             let bias = mapping.bias(analysis.displacement);
             map.modules.push(Module {
@@ -152,49 +153,4 @@ pub(super) fn read_code_map(
         }
     }
     map
-}
-
-/// The identity of a file's content, as far as its status shows that.
-type Version = (u64, u64, u64, i64, i64);
-
-#[derive(Default)]
-struct Analyses {
-    hashes: BTreeMap<Version, u64>,
-    by_hash: BTreeMap<u64, Arc<Analysis>>,
-}
-
-/// Returns the analysis of a file from memory or from the disk, or else makes it. Other runs wait meanwhile, because they need it too.
-fn analysis_of(file: &CodeFile) -> Option<Arc<Analysis>> {
-    static ANALYSES: Mutex<Option<Analyses>> = Mutex::new(None);
-    let mut analyses = ANALYSES.lock().unwrap_or_else(PoisonError::into_inner);
-    analyses.take_if(|known| known.hashes.len().max(known.by_hash.len()) >= MAX_ANALYSES);
-    let Analyses { hashes, by_hash } = analyses.get_or_insert_default();
-
-    let status = fs::metadata(&file.path).ok()?;
-    let version = (status.dev(), status.ino(), status.len(), status.ctime(), status.ctime_nsec());
-    if let Some(hash) = hashes.get(&version) {
-        return by_hash.get(hash).cloned();
-    }
-
-    // One of the node's own files has no link, and is new in each run.
-    let bytes = file.read()?;
-    let hash = xxh3_64(&bytes);
-    if status.nlink() > 0 {
-        hashes.insert(version, hash);
-    }
-    Some(by_hash.entry(hash).or_insert_with(|| Arc::new(load_or_analyze(&bytes, hash))).clone())
-}
-
-fn load_or_analyze(bytes: &[u8], hash: u64) -> Analysis {
-    let entry = CacheEntry::open(ANALYSIS, hash);
-    if let Some(analysis) = entry.as_ref().and_then(|entry| Analysis::decode(&entry.load()?)) {
-        return analysis;
-    }
-
-    // A cache that cannot be written only costs time.
-    let analysis = Analysis::of(bytes);
-    if let Some(entry) = entry {
-        let _ = entry.store(&analysis.encode());
-    }
-    analysis
 }

@@ -41,7 +41,7 @@ const fn bits(numbers: &[u32]) -> u32 {
 }
 
 /// Returns the host's answer, through a cache. In a virtual machine the real instruction is slow.
-fn host(leaf: u32, subleaf: u32) -> [u32; 4] {
+pub(super) fn host(leaf: u32, subleaf: u32) -> [u32; 4] {
     static ANSWERS: Mutex<BTreeMap<(u32, u32), [u32; 4]>> = Mutex::new(BTreeMap::new());
 
     let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);

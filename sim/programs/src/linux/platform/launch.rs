@@ -22,6 +22,7 @@ use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
+    emulation::emulation_advice,
     ptrace::{RealThread, Registers, SCRATCH},
     seccomp::Filter,
     spin::start_ticks,
@@ -33,11 +34,15 @@ pub(crate) const REAL_DESCRIPTOR: u64 = 3;
 /// The real descriptor from which the kernel takes the dynamic loader of a container's program.
 pub(crate) const LOADER_DESCRIPTOR: u64 = 4;
 
-fn forbidden(what: &str, error: impl std::fmt::Display) -> Violation {
+/// The remedies for a refusal. No capability is among them, because the supervisor traces only its own children.
+const LIFT_PROFILE: &str = "In a container, add `--security-opt seccomp=unconfined`";
+const ALLOW_TRACING: &str = "In a container, add `--security-opt seccomp=unconfined`. Also set the sysctl \
+    kernel.yama.ptrace_scope to at most 1, and run the test outside a debugger or strace";
+
+fn forbidden(what: &str, error: Errno, remedy: &str) -> Violation {
+    let advice = emulation_advice().unwrap_or_else(|| remedy.into());
     let message = format!(
-        "this machine does not allow {what} ({error}), which running a program needs. In a container, add `--cap-add SYS_PTRACE \
-         --security-opt seccomp=unconfined`. Elsewhere, set the sysctl kernel.yama.ptrace_scope to 1, and run the test outside a \
-         debugger or strace"
+        "this machine does not allow {what} ({error}), which running a program needs. {advice}"
     );
     Violation::new(CONFIGURATION, message)
 }
@@ -58,7 +63,7 @@ pub(super) fn attach_to_shell() -> Result<RealThread, Violation> {
     let thread = RealThread(Pid::from_raw(shell.id() as i32));
     if let Err(error) = ptrace::attach(thread.0) {
         let _ = shell.kill().and_then(|()| shell.wait());
-        return Err(forbidden("ptrace", error));
+        return Err(forbidden("ptrace", error, ALLOW_TRACING));
     }
 
     thread.wait();
@@ -80,19 +85,27 @@ pub(super) fn confine(
     base: &Registers,
     filter: &Filter,
 ) -> Result<(), Violation> {
-    ptrace::setoptions(thread.0, trace_options()).map_err(|error| forbidden("ptrace", error))?;
+    ptrace::setoptions(thread.0, trace_options())
+        .map_err(|error| forbidden("ptrace", error, ALLOW_TRACING))?;
 
-    thread.map_region(base).map_err(|error| forbidden("access to the memory of a child", error))?;
-    filter.install(thread, base).map_err(|error| forbidden("a seccomp filter", error))?;
+    thread
+        .map_region(base)
+        .map_err(|error| forbidden("access to the memory of a child", error, ALLOW_TRACING))?;
+    filter
+        .install(thread, base)
+        .map_err(|error| forbidden("a seccomp filter", error, LIFT_PROFILE))?;
 
     let fixed_addresses = thread.call(base, Sysno::personality, &[ADDR_NO_RANDOMIZE as u64]);
-    fixed_addresses.map_err(|error| forbidden("a process without address randomization", error))?;
+    fixed_addresses.map_err(|error| {
+        forbidden("a process without address randomization", error, LIFT_PROFILE)
+    })?;
 
     reset_process(thread, base).map_err(|error| {
-        let message = format!(
-            "failed to set the limits of a simulated process ({error}); `ulimit -H` must allow {} MiB of stack",
-            STACK_BYTES >> 20
-        );
+        let advice = emulation_advice().unwrap_or_else(|| {
+            format!("`ulimit -H` must allow {} MiB of stack", STACK_BYTES >> 20)
+        });
+        let message =
+            format!("failed to set the limits of a simulated process ({error}). {advice}");
         Violation::new(CONFIGURATION, message)
     })
 }

@@ -13,15 +13,18 @@ use super::{
         BreakpointKind, DebugRegisters, Patch, apply_all, breakpoint_kind, set_debug_registers,
         step_over, step_within,
     },
-    instructions::{Emulated, emulate_instruction},
-    launch::{REAL_DESCRIPTOR, attach_to_shell, confine},
+    bytecodes::after_slice,
+    instructions::{Destination, Emulated, emulate_instruction},
+    launch::{attach_to_shell, confine},
+    leak_patches::{NewCode, hide_processor},
     loaded_program::{LoadedProgram, StartIds, prepare_program},
     loop_heads::{self, Finding, Inquiry},
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control},
+    ptrace::{
+        NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control, result_of,
+    },
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
     spin::{STEPPING_FLAGS, TICKS_PER_SECOND, settle_in_cycle, start_ticks},
-    vdso,
 };
 use crate::{
     linux::abi::{Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string},
@@ -39,6 +42,10 @@ pub(crate) enum Trap {
     Call,
     /// It has read the time-stamp counter.
     Counter,
+    /// It has executed RDRAND or RDSEED, and needs the number.
+    Random(Destination),
+    /// Its process has run a [slice](super::bytecodes) of bytecodes.
+    Slice { instruction: u64 },
     /// An instruction has faulted. The thread must enter a handler, or end.
     Fault { signal: c_int, instruction: u64 },
     /// It has executed the `int3` at this address, which may be the program's own. If so, it has faulted.
@@ -80,6 +87,8 @@ pub(super) struct LiveThread {
     /// The number of ticks in its present turn.
     ticks: u32,
     debug_registers: DebugRegisters,
+    /// Whether it has loaded code that may reveal the host's processor, since that was last reported.
+    pub(super) has_leak: bool,
 }
 
 /// Ends the run, because a process has lost its program and cannot start the new one.
@@ -97,6 +106,7 @@ impl LiveThread {
             registers,
             is_dirty: true,
             ticks: 0,
+            has_leak: false,
             debug_registers: DebugRegisters::default(),
         }
     }
@@ -148,7 +158,10 @@ impl LiveThread {
         if self.thread.read_value::<u64>(self.registers.rip).is_err() {
             damaged_executable();
         }
-        prepare_program(self.thread, &self.registers, ids)
+
+        let program = prepare_program(self.thread, &self.registers, ids)?;
+        self.has_leak |= hide_processor(self.thread, &self.registers).is_err();
+        Ok(program)
     }
 
     /// Creates a thread or a process, which continues after this thread's call.
@@ -214,6 +227,7 @@ impl LiveThread {
     /// Runs the thread up to its next trap. If its present call has no result, the real kernel makes it first.
     pub(super) fn run(&mut self, resumption: &Resumption) -> Trap {
         self.prepare_to_run(resumption.debug_registers);
+        self.map_new_code();
         let removals = loop_heads::arm(self.thread, &resumption.loop_heads);
 
         let next = self.registers.rip;
@@ -231,11 +245,28 @@ impl LiveThread {
 
         apply_all(self.thread, &removals);
 
-        // A thread that faults without end must still be preempted.
-        if !matches!(trap, Trap::Fault { .. }) {
+        // A thread that faults or interprets without end must still be stopped.
+        if !matches!(trap, Trap::Fault { .. } | Trap::Slice { .. }) {
             self.ticks = 0;
         }
         trap
+    }
+
+    /// Makes its present call, if that maps code which must be patched before it runs.
+    fn map_new_code(&mut self) {
+        let Call { number, arguments, .. } = self.call();
+        if let Some(code) = NewCode::of(number, &arguments) {
+            self.thread.advance();
+            if let Ok(start) = result_of(self.thread.registers().rax) {
+                self.has_leak |= code.patch(self.thread, start.cast_unsigned()).is_err();
+            }
+        }
+    }
+
+    /// Completes the RDRAND or RDSEED at which it has stopped.
+    pub(super) fn store_random(&mut self, destination: Destination, number: u64) {
+        destination.store(&mut self.registers, number);
+        self.is_dirty = true;
     }
 
     fn prepare_to_run(&mut self, debug_registers: DebugRegisters) {
@@ -286,9 +317,9 @@ impl LiveThread {
     }
 
     fn trap_at_signal(&mut self, signal: Signal, resumption: &Resumption) -> Option<Trap> {
-        // The kernel reports a trapped instruction as a segmentation fault.
+        // The kernel reports a trapped instruction as a segmentation fault. With the prefixes of a patched one, it may be illegal.
         let mut registers = self.thread.registers();
-        if signal == Signal::SIGSEGV
+        if matches!(signal, Signal::SIGSEGV | Signal::SIGILL)
             && let Some(emulated) = emulate_instruction(
                 self.thread,
                 &mut registers,
@@ -298,7 +329,11 @@ impl LiveThread {
         {
             self.thread.set_registers(registers);
             self.registers = registers;
-            return matches!(emulated, Emulated::Counter).then_some(Trap::Counter);
+            return match emulated {
+                Emulated::Counter => Some(Trap::Counter),
+                Emulated::Cpuid => None,
+                Emulated::Random(destination) => Some(Trap::Random(destination)),
+            };
         }
 
         // Only a fault of the thread's own instruction belongs to the run, and the kernel gives that a positive code.
@@ -308,12 +343,22 @@ impl LiveThread {
 
         self.registers = registers;
         Some(match breakpoint_kind(code).filter(|_| signal == Signal::SIGTRAP) {
-            Some(BreakpointKind::Software) => {
-                Trap::Breakpoint { address: registers.rip - 1, r14: registers.r14 }
-            }
+            Some(BreakpointKind::Software) => self.trap_at_int3(),
             Some(BreakpointKind::Hardware) => Trap::DebugRegister(registers.rip),
             None => Trap::Fault { signal: signal as c_int, instruction: registers.rip },
         })
+    }
+
+    fn trap_at_int3(&mut self) -> Trap {
+        let address = self.registers.rip - 1;
+        let Some(instruction) = after_slice(self.thread, address) else {
+            return Trap::Breakpoint { address, r14: self.registers.r14 };
+        };
+
+        // The thread leaves the trampoline, from which its stack could not be unwound.
+        self.registers.rip = instruction;
+        self.is_dirty = true;
+        Trap::Slice { instruction }
     }
 }
 
@@ -373,7 +418,12 @@ impl LiveThread {
     /// Makes a call of the real kernel in the thread. It must not block.
     pub(super) fn real_call(&mut self, call: Sysno, arguments: &[u64]) -> Result<i64, Errno> {
         let stop = self.begin_real_call(call, arguments);
-        self.thread.stub_result(stop)
+        let result = self.thread.stub_result(stop)?;
+
+        if let Some(code) = NewCode::of(call as u64, arguments) {
+            self.has_leak |= code.patch(self.thread, result.cast_unsigned()).is_err();
+        }
+        Ok(result)
     }
 
     /// Runs a real call up to its first stop. That overwrites the real registers, until the thread resumes.
@@ -408,61 +458,5 @@ impl LiveThread {
         self.thread.advance();
         self.registers = self.thread.registers();
         Ok(mask)
-    }
-}
-
-/// Memory.
-impl LiveThread {
-    pub(super) fn read(&self, address: u64, length: usize) -> Result<Vec<u8>, Errno> {
-        self.thread.read(address, length)
-    }
-
-    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), Errno> {
-        self.thread.write(address, bytes)
-    }
-
-    /// Sets the clocks that its process reads without a call, by their ids and in nanoseconds.
-    pub(super) fn publish_clocks(&self, uptime: u64, clocks: [u64; vdso::CLOCKS]) {
-        let data = vdso::Data { next_read: 1, uptime, clocks };
-        if self.write(vdso::DATA, data.as_bytes()).is_err() {
-            lost_control("it has unmapped the vDSO");
-        }
-    }
-
-    /// Returns the uptime to which the reads of those clocks have moved them.
-    pub(super) fn shown_uptime(&self) -> u64 {
-        vdso::shown_uptime(self.thread)
-    }
-
-    /// Makes a file the [`REAL_DESCRIPTOR`] of its process.
-    pub(super) fn open_for_mapping(&mut self, path: &str, access: c_int) -> Result<(), Errno> {
-        // After the close, the descriptor is the lowest that is free, and `open` returns it.
-        let _ = self.real_call(Sysno::close, &[REAL_DESCRIPTOR]);
-        self.write(SCRATCH, &c_string(path))?;
-        self.real_call(Sysno::open, &[SCRATCH, access as u64]).map(drop)
-    }
-
-    /// Returns the `cmdline` of its process in `/proc`.
-    pub(super) fn command_line(&self) -> Option<String> {
-        self.leader.proc_file("cmdline").ok()
-    }
-
-    /// Returns the `environ` of its process in `/proc`.
-    pub(super) fn environment(&self) -> Option<String> {
-        self.leader.proc_file("environ").ok()
-    }
-
-    /// Returns the `maps` of its process in `/proc`, without the host's inode numbers and the real kernel's pages.
-    pub(super) fn mappings(&self) -> Option<String> {
-        let mut text = String::new();
-        for line in self.leader.proc_file("maps").ok()?.lines() {
-            let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));
-            if let [addresses, access, offset, _device, _inode, name] = fields[..]
-                && !name.starts_with("[v")
-            {
-                text += &format!("{addresses} {access} {offset} 00:00 0 {name}\n");
-            }
-        }
-        Some(text)
     }
 }

@@ -5,7 +5,6 @@ use libc::{
     AT_SYSINFO_EHDR, AT_UID,
 };
 use nix::errno::Errno;
-use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
@@ -15,8 +14,6 @@ use super::{
     vdso,
 };
 use crate::linux::abi::{AuxiliaryEntry, UserPtr};
-
-const ARCH_SET_CPUID: u64 = 0x1012;
 
 /// The user and the group that a new program finds in its auxiliary vector.
 #[derive(Clone, Copy, Hash)]
@@ -36,7 +33,6 @@ pub(crate) struct LoadedProgram {
     pub(crate) random_bytes: UserPtr<[u8; 16]>,
     /// The address of the path by which it was executed.
     pub(crate) path_on_stack: u64,
-    pub(crate) traps_cpuid: bool,
 }
 
 pub(super) fn prepare_program(
@@ -44,17 +40,15 @@ pub(super) fn prepare_program(
     registers: &Registers,
     ids: StartIds,
 ) -> Result<LoadedProgram, Errno> {
-    // `execve` has discarded our region, and has turned the trap of CPUID off.
+    // `execve` has discarded our region.
     thread.map_region(registers)?;
     thread.write(REGION, &vdso::library())?;
     install_carriers(thread, registers)?;
-    let traps_cpuid = thread.call(registers, Sysno::arch_prctl, &[ARCH_SET_CPUID, 0]).is_ok();
 
     let executable = std::fs::read_link(format!("/proc/{}/exe", thread.0)).unwrap_or_default();
     let mut program = LoadedProgram {
         executable: executable.to_string_lossy().into(),
         initial_stack: registers.rsp,
-        traps_cpuid,
         ..LoadedProgram::default()
     };
     rewrite_auxiliary_vector(thread, &mut program, ids)?;

@@ -5,16 +5,21 @@
 //! them. [`FileMemory`], [`SharedMemory`] and [`HostFiles`] are the other real resources of a program.
 
 mod affinity;
+mod analyses;
 mod backtrace;
 mod breakpoints;
+mod bytecodes;
 mod cache;
 mod code_map;
 mod core_file;
 mod cpuid;
+mod emulation;
 mod file_memory;
 mod host_files;
 mod instructions;
 mod launch;
+mod leak_patches;
+mod live_memory;
 mod live_thread;
 mod loaded_program;
 mod loop_heads;
@@ -39,6 +44,7 @@ pub(crate) use self::{
     core_file::{CoreProcess, CoreThread, FatalSignal},
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus},
+    instructions::Destination,
     launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
     live_thread::{Resumption, Trap},
     loaded_program::{LoadedProgram, StartIds},
@@ -49,5 +55,5 @@ pub(crate) use self::{
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
-    tracee::{MappingSource, Tracee},
+    tracee::{MappingSource, Tracee, Turn},
 };

@@ -1,6 +1,6 @@
 //! ptrace on one thread: its stops, its registers, its memory, and the real calls that the supervisor makes in it.
 //!
-//! Each process has a region of ours. It holds the vDSO, scratch space, and a *stub* of two `syscall` instructions. The filter
+//! Each process has a region of ours. It holds the vDSO, scratch space, the [count of bytecodes](super::bytecodes), and a *stub* of two `syscall` instructions. The filter
 //! lets the first pass and traps the second, so a real call costs one stop, and leaves the thread in the same kind of stop as
 //! before.
 
@@ -26,13 +26,15 @@ use nix::{
 use syscalls::Sysno;
 use zerocopy::{FromBytes, IntoBytes};
 
+use super::emulation::emulation_advice;
 use crate::linux::abi::{ERROR_RESULTS, PAGE_BYTES, WaitPidFlag};
 
 pub(super) type Registers = libc::user_regs_struct;
 
 /// The address of our region, which begins with the vDSO.
 pub(super) const REGION: u64 = 0x7000_0000;
-const REGION_BYTES: u64 = 3 * PAGE_BYTES;
+const REGION_BYTES: u64 = 6 * PAGE_BYTES;
+pub(super) const REGION_END: u64 = REGION + REGION_BYTES;
 pub(super) const STUB: u64 = REGION + PAGE_BYTES;
 /// The instruction pointer of the call that the filter lets pass.
 pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
@@ -40,7 +42,7 @@ pub(super) const STUB_RETURN: u64 = STUB + SYSCALL.len() as u64;
 pub(super) const STUB_TRAP: u64 = STUB + 5;
 /// Space for the arguments of a real call. A path of any length fits.
 pub(super) const SCRATCH: u64 = STUB + 0x100;
-pub(super) const SCRATCH_END: u64 = REGION + REGION_BYTES;
+pub(super) const SCRATCH_END: u64 = REGION + 3 * PAGE_BYTES;
 
 pub(super) const SYSCALL: [u8; 2] = [0x0f, 0x05];
 /// `syscall; mov rbx, rax; mov eax, SYS_getpid; syscall`. The second call only stops the thread, and `rbx` keeps the
@@ -73,9 +75,10 @@ pub(super) struct RealThread(pub(super) Pid);
 
 /// Ends the run, because the real kernel has failed us.
 pub(super) fn lost_control(cause: impl std::fmt::Display) -> ! {
-    let message = format!(
-        "the supervisor has lost control of a program: {cause}. The likely cause is a kill from outside, such as for lack of memory"
-    );
+    let advice = emulation_advice().unwrap_or_else(|| {
+        "The likely cause is a kill from outside, such as for lack of memory".into()
+    });
+    let message = format!("the supervisor has lost control of a program: {cause}. {advice}");
     resume_unwind(Box::new(Violation::new(CONFIGURATION, message)))
 }
 
@@ -104,7 +107,7 @@ fn calling(base: &Registers, code: u64, number: Sysno, values: &[u64]) -> Regist
 }
 
 /// Decodes the result of a call. The kernel returns an error as a small negative number.
-fn result_of(raw: u64) -> Result<i64, Errno> {
+pub(super) fn result_of(raw: u64) -> Result<i64, Errno> {
     match raw as i64 {
         error if ERROR_RESULTS.contains(&error) => Err(Errno::from_raw(-error as i32)),
         value => Ok(value),

@@ -18,6 +18,7 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     breakpoints::{MAX_INSTRUCTION_BYTES, breakpoint_kind},
+    instructions::ARITHMETIC_FLAGS,
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK},
 };
 use crate::linux::{
@@ -70,7 +71,6 @@ pub(super) fn step(thread: RealThread) -> Result<Registers, Stop> {
 
 /// Returns the registers by which the states of a loop are compared. The outermost frame is the least.
 fn state_of(registers: Registers) -> [u64; 18] {
-    const ARITHMETIC_FLAGS: u64 = 0x8d5;
     let Registers { rsp, rip, rax, rbx, rcx, rdx, rsi, rdi, rbp, eflags, .. } = registers;
     let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = registers;
 
@@ -80,7 +80,7 @@ fn state_of(registers: Registers) -> [u64; 18] {
 }
 
 /// Returns the bytes of the thread's next instruction, which may be the last of its mapping.
-fn next_code(thread: RealThread, address: u64) -> Option<Vec<u8>> {
+pub(super) fn next_code(thread: RealThread, address: u64) -> Option<Vec<u8>> {
     let rest_of_page = (PAGE_BYTES - address % PAGE_BYTES) as usize;
     thread.read(address, MAX_INSTRUCTION_BYTES).or_else(|_| thread.read(address, rest_of_page)).ok()
 }

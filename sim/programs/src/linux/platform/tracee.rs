@@ -10,10 +10,12 @@ use syscalls::Sysno;
 use super::{
     backtrace::{backtrace, generated_returns},
     breakpoints::Patch,
+    bytecodes::count_bytecodes,
     cache::{Answer, Session},
     code_map::{CodeMap, code_mappings, read_code_map},
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
+    instructions::Destination,
     live_thread::{LiveThread, Resumption, Trap},
     loaded_program::{LoadedProgram, StartIds},
     processes::Handle,
@@ -37,6 +39,16 @@ pub(crate) enum MappingSource<'a> {
     Host(&'a str),
     File { memory: &'a FileMemory, is_writable: bool },
     Segment { memory: &'a SharedMemory, is_writable: bool },
+}
+
+/// The outcome of running a thread's own code.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Turn {
+    pub(crate) trap: Trap,
+    /// The uptime that its vDSO has reached.
+    pub(crate) shown_uptime: u64,
+    /// Whether it has loaded code that may reveal the host's processor.
+    pub(crate) has_leak: bool,
 }
 
 /// A thread. It is stopped, except within [`run`](Self::run).
@@ -131,7 +143,9 @@ impl Tracee {
             (self.handle, handle, flags, stack, storage),
             |real, &(parent, handle, flags, stack, storage)| {
                 let child = real.thread(parent).spawn(flags, stack, storage)?;
-                if flags.contains(CloneFlags::VM) && !flags.contains(CloneFlags::THREAD) {
+                if flags.contains(CloneFlags::THREAD) {
+                    count_bytecodes(real, child.leader);
+                } else if flags.contains(CloneFlags::VM) {
                     real.borrowers.insert(child.leader);
                 }
                 Ok::<_, Errno>(real.threads.entry(handle).or_insert(child).call())
@@ -155,17 +169,24 @@ impl Tracee {
 
 /// Running.
 impl Tracee {
-    /// Also returns the uptime that its vDSO has reached.
-    pub(crate) fn run(&mut self, resumption: Resumption) -> (Trap, u64) {
-        let (trap, shown_uptime) = self.advance(resumption, |thread, resumption| {
-            (thread.run(resumption), thread.shown_uptime())
+    pub(crate) fn run(&mut self, resumption: Resumption) -> Turn {
+        let turn = self.advance(resumption, |thread, resumption| Turn {
+            trap: thread.run(resumption),
+            shown_uptime: thread.shown_uptime(),
+            has_leak: std::mem::take(&mut thread.has_leak),
         });
 
         // No operation of several requests is in flight, and no thread has stopped for a signal.
-        if trap == Trap::Call {
+        if turn.trap == Trap::Call {
             self.session.allow_snapshot();
         }
-        (trap, shown_uptime)
+        turn
+    }
+
+    pub(crate) fn store_random(&self, destination: Destination, number: u64) {
+        self.post((destination, number), |thread, &(destination, number)| {
+            thread.store_random(destination, number)
+        });
     }
 
     pub(crate) fn call(&self) -> Call {

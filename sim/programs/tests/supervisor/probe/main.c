@@ -89,6 +89,7 @@ static int events_of(int fd, short events, int timeout) {
 #include "processes.c"
 #include "sources.c"
 #include "time.c"
+#include "busy.c"
 #include "faults.c"
 #include "attributes.c"
 #include "tasks.c"

@@ -1,13 +1,16 @@
 //! The turn in which a thread runs its own code, and the passing of time.
 
 use libc::{SIGTRAP, c_int};
-use zerocopy::IntoBytes as _;
+use zerocopy::{FromBytes as _, IntoBytes as _};
 
 use super::stalls::Passage;
 use crate::linux::{
     kernel::state::Kernel,
-    platform::{Cause, Resumption, Trap},
+    platform::{Cause, Destination, Resumption, Trap, Turn},
 };
+
+/// The gap of a run in which the patches are incomplete. It names no file, so that it is listed once.
+const LEAK: &str = "this processor cannot trap CPUID, and a program has code that could not be patched instead, so it may find and use RDRAND";
 
 impl Kernel {
     /// Fires the timers that are due, and wakes the threads whose deadlines have passed. That makes the clock's next
@@ -37,7 +40,7 @@ impl Kernel {
         }
     }
 
-    /// Lets the real thread run until its turn ends: at a call, a read of the counter, a stall, a preemption or a fatal fault.
+    /// Lets the real thread run until its turn ends: at a call, a read of the counter or of a random number, a stall, a preemption or a fatal fault.
     pub(crate) fn run_own_code(&mut self) {
         self.explain_turn();
         self.prepare_breakpoints();
@@ -51,8 +54,12 @@ impl Kernel {
         loop {
             let resumption = self.resumption();
             let heads = resumption.loop_heads.clone();
-            let (trap, shown_uptime) = self.threads.thread().tracee.run(resumption);
+            let Turn { trap, shown_uptime, has_leak } =
+                self.threads.thread().tracee.run(resumption);
             self.threads.follow_vdso(&mut self.clock, shown_uptime);
+            if has_leak {
+                self.recorder.report(LEAK);
+            }
 
             let has_turn_ended = match trap {
                 Trap::Call => {
@@ -62,6 +69,8 @@ impl Kernel {
                 Trap::Counter => {
                     return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
                 }
+                Trap::Random(destination) => return self.draw_random(destination),
+                Trap::Slice { instruction } => self.end_slice(instruction),
                 Trap::Spin { instruction } => return self.preempt_spin(instruction),
                 Trap::Computation { instruction, finding } => {
                     self.stop_computation(instruction, finding)
@@ -77,6 +86,13 @@ impl Kernel {
                 return;
             }
         }
+    }
+
+    fn draw_random(&mut self, destination: Destination) {
+        let number = u64::read_from_bytes(&self.entropy.bytes(size_of::<u64>()))
+            .expect("the sizes are equal");
+        self.threads.thread().tracee.store_random(destination, number);
+        self.threads.count_instruction(&mut self.clock, &mut self.recorder);
     }
 
     fn resumption(&mut self) -> Resumption {

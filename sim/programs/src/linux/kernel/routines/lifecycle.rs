@@ -39,10 +39,6 @@ impl Kernel {
         thread.attributes.credentials = credentials;
 
         thread.tracee.write(program.random_bytes.address(), &self.entropy.bytes(16))?;
-        if !program.traps_cpuid {
-            self.recorder
-                .report("this processor cannot trap CPUID, so a program may find and use RDRAND");
-        }
         process.replace_program(program);
         process.started.get_or_insert(self.clock.read(CLOCK_BOOTTIME));
 

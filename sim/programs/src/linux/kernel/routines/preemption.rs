@@ -2,6 +2,7 @@
 //!
 //! | The thread | Is | The run |
 //! | --- | --- | --- |
+//! | Runs CPython's bytecodes | Preempted after each slice of them, which takes time | Repeats |
 //! | Spins in a cycle of states | Preempted at the least of them | Repeats |
 //! | Waits in a [known loop](crate::linux::kernel::threads::wait_loops) | Preempted after some rounds | Repeats |
 //! | Waits in a new loop | Stopped | Starts again, and knows the loop |
@@ -11,7 +12,10 @@
 use zerocopy::IntoBytes as _;
 
 use crate::linux::{
-    kernel::{state::Kernel, threads::scheduler::QUANTUM_NS},
+    kernel::{
+        state::Kernel,
+        threads::{scheduler::QUANTUM_NS, wait_loops::Stretch},
+    },
     platform::{Finding, Inquiry},
 };
 
@@ -23,6 +27,10 @@ const WAIT_SECONDS_WITH_PROGRESS: u32 = 10;
 /// The CPU time without a call after which a server and a command fail.
 const MAX_SERVER_SECONDS: u32 = 4;
 const MAX_COMMAND_SECONDS: u32 = 30;
+
+/// The slices without a call after which a server's thread is preempted as in a wait loop. They take about a second of CPU time, so a long
+/// wait ends within [`MAX_SERVER_SECONDS`].
+const MAX_SERVER_SLICES: u32 = 1_024;
 
 /// The gap of a run in which real time may have decided whether a thread is preempted.
 const NEAR_THRESHOLD: &str = "a thread has computed for so long without a system call that another run may take it for a wait, and differ";
@@ -51,7 +59,11 @@ impl Kernel {
 
     /// Returns what the current thread's next stop must find out.
     pub(super) fn next_inquiry(&mut self) -> Option<Inquiry> {
-        let seconds = self.threads.thread().stretch.seconds;
+        let Stretch { seconds, is_interpreting, .. } = self.threads.thread().stretch;
+        if is_interpreting {
+            return None;
+        }
+
         let inquiry = if seconds + self.seconds_between_stops() >= self.wait_seconds() {
             Inquiry::Head
         } else if seconds == 0 {
@@ -68,6 +80,36 @@ impl Kernel {
         if self.preempt("spins", instruction) >= MAX_PREEMPTIONS {
             self.fail_endless_loop(&self.whereabouts(self.threads.thread_id()));
         }
+    }
+
+    /// Handles the end of a slice of bytecodes. Returns whether the turn has ended.
+    pub(super) fn end_slice(&mut self, instruction: u64) -> bool {
+        let stretch = &mut self.threads.thread().stretch;
+        stretch.slices += 1;
+        stretch.is_interpreting = true;
+        let Stretch { slices, preemptions, .. } = *stretch;
+
+        // The first may have begun long before the thread's latest call.
+        if slices == 1 || !self.may_wait() {
+            return false;
+        }
+
+        self.recorder.hash(instruction.as_bytes());
+        if slices > MAX_SERVER_SLICES
+            && preemptions < MAX_PREEMPTIONS
+            && !self.recorder.is_command()
+        {
+            self.preempt("waits in a loop", instruction);
+            return true;
+        }
+
+        // A long computation must not fill the trace.
+        if slices.is_power_of_two() {
+            let cause = format!("has run {slices} slices of bytecodes without a call");
+            self.recorder.trace_preemption(self.threads.thread_id(), &cause, instruction);
+        }
+        self.threads.count_slice(&mut self.clock, &mut self.recorder);
+        true
     }
 
     /// Counts a round of the known loop with this head. Returns whether the thread is preempted.
@@ -102,12 +144,13 @@ impl Kernel {
         let stretch = &mut self.threads.thread().stretch;
         stretch.seconds = seconds;
         stretch.has_progress |= finding == Some(Finding::Progress);
+        let is_interpreting = std::mem::take(&mut stretch.is_interpreting);
         if seconds >= if is_command { MAX_COMMAND_SECONDS } else { MAX_SERVER_SECONDS } {
             // Its place would differ in the next run.
             self.fail_endless_loop("");
             return true;
         }
-        if !self.may_wait() {
+        if is_interpreting || !self.may_wait() {
             return false;
         }
 

@@ -11,7 +11,7 @@
 //! | `Parked` | It gets no turn | `Calling` to try again, or `Resuming` if its wait is decided |
 //!
 //! Computing takes no simulated time, because its real duration differs between runs. Only traps, reads of the
-//! clock and waits move the clock.
+//! clock, waits and slices of bytecodes move the clock.
 
 use std::rc::Rc;
 
@@ -47,6 +47,13 @@ const CALLS_PER_SLICE: u64 = 4_000;
 const MAX_BUSY_CALLS: u64 = 500_000;
 /// The number of calls that take about as much CPU time as the loading of a program.
 pub(crate) const PROGRAM_START_COST: u64 = 200;
+/// The simulated duration of a slice of 65,536 bytecodes. It is about the least that a real one takes, so no timeout comes sooner than on Linux.
+const SLICE_NS: u64 = 250_000;
+/// The number of calls that take about as much CPU time as a slice.
+const SLICE_COST: u64 = 32;
+
+/// The gap of a run in which a [`Repetition`](super::pace::Repetition) has gained much time.
+const SLOW_CALLS: &str = "a busy loop's system calls took up to 8 µs each, so a timer may have fired after less work than on Linux";
 
 impl Threads {
     /// Programs seed their generators from the clock. Nodes that start at one instant would draw the same timeouts.
@@ -64,6 +71,7 @@ impl Threads {
         let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
         let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
             self.busy_calls = 0;
+            self.repetition.restart();
             self.calls_in_stall = 0;
             return false;
         };
@@ -140,6 +148,7 @@ impl Threads {
 
         let starts_program = call.number == Sysno::execve as u64;
         recorder.add_cost(if starts_program { PROGRAM_START_COST } else { 1 });
+        self.repetition.count_call(&call);
         self.count_trap(clock, recorder);
     }
 
@@ -183,10 +192,22 @@ impl Threads {
 
     /// Counts a read of the time-stamp counter as an idle call, so that a loop which waits for the counter moves it.
     pub(crate) fn count_counter_read(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
-        let thread = self.thread();
-        thread.state = State::Resuming;
-        thread.pace.count_idle_call();
+        self.thread().pace.count_idle_call();
+        self.count_instruction(clock, recorder);
+    }
+
+    /// Ends the current thread's turn at an emulated instruction, which takes as long as a call.
+    pub(crate) fn count_instruction(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        self.thread().state = State::Resuming;
         self.count_trap(clock, recorder);
+    }
+
+    /// Ends the current thread's turn after a slice of bytecodes. The others go first, so that they can begin to wait for its lock.
+    pub(crate) fn count_slice(&mut self, clock: &mut Clock, recorder: &mut Recorder) {
+        self.thread().state = State::Resuming;
+        recorder.add_cost(SLICE_COST);
+        self.spend(clock, SLICE_NS);
+        self.yield_to_others();
     }
 
     /// Moves the clock to the uptime that the vDSO has shown. A program that overwrites the vDSO gains at most a quantum.
@@ -194,6 +215,7 @@ impl Threads {
         let (thread, process) = self.thread_and_process();
         if process.memory.follow_time(uptime) {
             thread.pace.note_clock_read();
+            self.repetition.note_clock_read();
             self.spend(clock, uptime.saturating_sub(clock.now()).min(QUANTUM_NS));
         }
     }
@@ -213,7 +235,16 @@ impl Threads {
         let doublings_in_stall = self.calls_in_stall / CALLS_PER_DOUBLING_IN_STALL;
 
         let doublings = self.thread().pace.doublings().max(doublings_in_stall);
-        self.spend(clock, (CALL_NS << doublings.min(10)).min(QUANTUM_NS));
+        let duration = (CALL_NS << doublings.min(10)).min(QUANTUM_NS);
+
+        let was_notable = self.repetition.is_notable();
+        let until_deadline =
+            clock.next_deadline().map(|deadline| deadline.saturating_sub(clock.now()));
+        let duration = self.repetition.prolong(duration, until_deadline);
+        self.spend(clock, duration);
+        if self.repetition.is_notable() && !was_notable {
+            recorder.report(SLOW_CALLS);
+        }
 
         let thread = self.thread();
         if thread.choices.draw_below(calls_per_priority) == 0 {

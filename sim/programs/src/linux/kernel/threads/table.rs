@@ -6,6 +6,7 @@ use nix::errno::Errno;
 
 use super::{
     choices::Choices,
+    pace::Repetition,
     process::{INIT_ID, Process},
     stalls::{odds::Odds, source::Stalls},
     thread::{Thread, ThreadAttributes},
@@ -53,6 +54,7 @@ pub(crate) struct Threads {
     pub(super) calls_per_priority: u64,
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
+    pub(super) repetition: Repetition,
     /// The end of the latest stall, and the number of those calls that have come during stalls.
     pub(super) stalled_until: u64,
     pub(super) calls_in_stall: u32,
@@ -89,6 +91,7 @@ impl Threads {
             choices,
             calls_per_priority,
             busy_calls: 0,
+            repetition: Repetition::default(),
             stalled_until: 0,
             calls_in_stall: 0,
             stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),

@@ -26,6 +26,9 @@ pub(crate) struct Stretch {
     pub(crate) has_progress: bool,
     /// Whether preemptions have not ended its loop.
     pub(crate) is_computation: bool,
+    /// The slices of bytecodes that it has ended, and whether it has ended one since its latest stop. Time then passes without a known loop.
+    pub(crate) slices: u32,
+    pub(crate) is_interpreting: bool,
 }
 
 impl Stretch {
