@@ -45,6 +45,7 @@ const STATE_BYTES: usize = 3_072;
 struct SavedThread {
     handle: Handle,
     is_leader: bool,
+    has_leak: bool,
     registers: Registers,
     state: Vec<u8>,
 }
@@ -74,7 +75,7 @@ fn move_vectors(
 impl SavedThread {
     fn save(
         handle: Handle,
-        &LiveThread { thread, leader, registers, .. }: &LiveThread,
+        &LiveThread { thread, leader, registers, has_leak, .. }: &LiveThread,
     ) -> Result<Self, Errno> {
         thread.write(SCRATCH, &[0; STATE_BYTES])?;
         thread.call(
@@ -86,9 +87,17 @@ impl SavedThread {
         Ok(Self {
             handle,
             is_leader: thread == leader,
+            has_leak,
             registers,
             state: thread.read(SCRATCH, STATE_BYTES)?,
         })
+    }
+
+    /// Returns the state of its copy, which is a thread of `leader`.
+    fn revive(&self, thread: RealThread, leader: RealThread) -> LiveThread {
+        let mut live = LiveThread::new(thread, leader, self.registers);
+        live.has_leak = self.has_leak;
+        live
     }
 
     fn load(&self, thread: RealThread) -> Result<(), Errno> {
@@ -142,7 +151,7 @@ impl SavedProcess {
     fn restore(&self, real: &mut Processes) -> Result<(), Errno> {
         let base = &self.leader.registers;
         let process = self.template.copy()?;
-        real.threads.insert(self.leader.handle, LiveThread::new(process, process, *base));
+        real.threads.insert(self.leader.handle, self.leader.revive(process, process));
         process.call(base, Sysno::close, &[self.template.lifeline])?;
 
         // The template still maps the memories of the run that it was taken from.
@@ -162,7 +171,7 @@ impl SavedProcess {
 
         for saved in &self.others {
             let thread = clone(process, base, THREAD)?;
-            real.threads.insert(saved.handle, LiveThread::new(thread, process, saved.registers));
+            real.threads.insert(saved.handle, saved.revive(thread, process));
             saved.load(thread)?;
         }
         self.leader.load(process)
