@@ -49,10 +49,11 @@ impl Network {
         Stream { sockets: self.0.clone(), key: self.0.lock().connect(peer, port), port }
     }
 
-    /// Begins to open a stream that only a listener of the header's target accepts.
+    /// Begins to open a stream that only a listener of the header's target accepts. Within the node, each change to such a
+    /// stream has reached the other end when its method returns.
     pub fn connect_with(&self, peer: NodeId, header: IpHeader) -> Stream {
         let stream = self.connect(peer, header.target.port());
-        stream.connection(|connection| connection.header = OptionalHeader::new(header));
+        stream.change(|connection| connection.header = OptionalHeader::new(header));
         stream
     }
 
@@ -164,6 +165,13 @@ impl Stream {
         }
     }
 
+    /// Applies a change that may make a segment due.
+    fn change<T>(&self, action: impl FnOnce(&mut Connection) -> T) -> T {
+        let result = self.connection(action);
+        self.sockets.lock().deliver_at_once(self.key);
+        result
+    }
+
     /// Returns the header with which its client has opened it, if any.
     pub fn header(&self) -> Option<IpHeader> {
         self.connection(|connection| connection.header.get())
@@ -172,7 +180,7 @@ impl Stream {
     /// Sets its options. From then on, the simulation's keepalive also stops when the peer ends its direction.
     pub fn configure(&self, options: StreamOptions) {
         let now = self.sockets.lock().now;
-        self.connection(|connection| connection.configure(options, now));
+        self.change(|connection| connection.configure(options, now));
     }
 
     /// Returns the number of bytes that have been written, and not acknowledged.
@@ -214,14 +222,11 @@ impl Stream {
         self.connection(Connection::take_error).map(io_error)
     }
 
-    /// Returns up to `limit` bytes, and removes them unless it only `peeks`. No bytes are the end of the stream.
+    /// Returns up to `limit` bytes, and removes them unless it only `peeks`. No bytes are the end of the stream. It stops
+    /// before an urgent byte.
     pub fn read(&self, limit: usize, peeks: bool) -> io::Result<Vec<u8>> {
-        self.connection(|connection| {
-            let bytes = if peeks {
-                connection.unread().iter().take(limit).copied().collect()
-            } else {
-                connection.read(limit)
-            };
+        self.change(|connection| {
+            let bytes = connection.read_beside_mark(limit, peeks);
             if !bytes.is_empty() || limit == 0 || connection.has_ended {
                 return Ok(bytes);
             }
@@ -234,22 +239,46 @@ impl Stream {
         })
     }
 
+    /// Returns the number of unread bytes before the last urgent byte, until a read has passed that.
+    pub fn bytes_before_mark(&self) -> Option<usize> {
+        self.connection(|connection| connection.bytes_before_mark())
+    }
+
+    /// Returns the last urgent byte ahead of those before it: once, unless it only `peeks`.
+    pub fn read_urgent(&self, peeks: bool) -> Option<u8> {
+        self.connection(|connection| connection.read_urgent(peeks))
+    }
+
     /// Writes as many bytes as the window allows, and returns their number.
     pub fn write(&self, bytes: &[u8]) -> io::Result<usize> {
-        self.connection(|connection| {
+        self.write_marked(bytes, false)
+    }
+
+    /// Writes as [`write`](Self::write) does. The last of the bytes is urgent, if it fits.
+    pub fn write_urgent(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_marked(bytes, !bytes.is_empty())
+    }
+
+    fn write_marked(&self, bytes: &[u8], is_urgent: bool) -> io::Result<usize> {
+        self.change(|connection| {
             if connection.error.is_some() || !connection.is_writable() {
                 return Err(connection.take_error().map_or(ErrorKind::BrokenPipe.into(), io_error));
             }
             if connection.phase == Phase::Connecting || connection.window() == 0 {
                 return Err(ErrorKind::WouldBlock.into());
             }
-            Ok(connection.write(bytes))
+
+            let count = connection.write(bytes);
+            if is_urgent && count == bytes.len() {
+                connection.mark_last_byte();
+            }
+            Ok(count)
         })
     }
 
     /// Ends this direction.
     pub fn shut_down(&self) {
-        self.connection(Connection::shut_down);
+        self.change(Connection::shut_down);
     }
 
     /// Fails a stream that is still connecting, as a reset does.

@@ -16,7 +16,7 @@ use crate::{
         tcp::{
             capture::SentPacket,
             loopback::Loopback,
-            packet::{self, Packet, Payload, Portable},
+            packet::{self, Packet, Payload, Portable, Segment},
             sockets::Sockets,
         },
         topology::NodeId,
@@ -67,6 +67,7 @@ impl Stack {
     pub(super) fn new(context: &Context) -> Self {
         let Context { id, site, incarnation, platform, process_seed, .. } = context;
         let sockets = Sockets::new(*id, site.clone(), *incarnation, *platform, *process_seed);
+        sockets.lock().captured = context.exports.is_some().then(Vec::new);
         Self {
             network: Network(sockets),
             loopback: Loopback::new(*process_seed),
@@ -101,6 +102,7 @@ impl Stack {
         table.is_paused = is_paused;
         table.is_healed = is_healed;
         table.advance(now, wakers);
+        table.deliver_all_at_once();
 
         while let Some(segment) = self.loopback.receive(now) {
             table.receive(context.id, segment, wakers);
@@ -141,19 +143,12 @@ impl Stack {
         for (to, datagram) in table.udp.take_sent() {
             packets.push((to, Packet(Payload::Udp(datagram))));
         }
+        for segment in table.captured.iter_mut().flat_map(std::mem::take) {
+            capture_loopback(&segment, context);
+        }
         let due = table.transmit(&mut |to, segment| {
             if to == context.id {
-                if let Some((exports, volume)) =
-                    context.exports.as_ref().zip(context.volume.as_ref())
-                {
-                    let packet = Portable::Segment(segment.clone());
-                    exports.collected().loopback.push(SentPacket {
-                        at_us: volume.time(),
-                        from: to,
-                        to,
-                        packet,
-                    });
-                }
+                capture_loopback(&segment, context);
                 self.loopback.send(now, segment);
             } else {
                 packets.push((to, Packet(Payload::Segment(segment))));
@@ -162,6 +157,17 @@ impl Stack {
 
         Ok(due.into_iter().chain(self.loopback.next_arrival()).min())
     }
+}
+
+/// Adds a segment within the node to the exports of a replay.
+fn capture_loopback(segment: &Segment, context: &Context) {
+    let Some((exports, volume)) = context.exports.as_ref().zip(context.volume.as_ref()) else {
+        return;
+    };
+
+    let packet = Portable::Segment(segment.clone());
+    let sent = SentPacket { at_us: volume.time(), from: context.id, to: context.id, packet };
+    exports.collected().loopback.push(sent);
 }
 
 /// Fails the run from within a step.

@@ -121,7 +121,7 @@ fn convert(
     Some(match body {
         Body::Connect => segment(PacketKind::Syn, 0, 0, Vec::new()),
         Body::Accept => segment(PacketKind::SynAck, 0, 0, Vec::new()),
-        Body::Data(ack, offset, bytes) => {
+        Body::Data(ack, offset, bytes) | Body::Urgent(ack, offset, bytes, _) => {
             let kind = if bytes.0.is_empty() { PacketKind::Fin } else { PacketKind::Data };
             segment(kind, offset + 1, ack.received, bytes.0)
         }

@@ -44,6 +44,10 @@ impl OptionalHeader {
         Self(Some(Box::new(header)))
     }
 
+    pub(crate) fn is_some(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub(crate) fn get(&self) -> Option<IpHeader> {
         self.0.as_deref().copied()
     }

@@ -1,13 +1,20 @@
 //! The loopback interface, which carries the segments of a node's streams to itself: in order, without loss, and in a short
-//! time.
+//! time. The streams between a program's own sockets bypass it, and take no time.
 
 use std::{collections::VecDeque, ops::RangeInclusive, time::Duration};
 
-use super::packet::{Body, Bytes, Segment};
+use super::packet::Segment;
 use crate::{platform::limits::count_traffic, util::random::Random};
 
 /// The latency, in microseconds.
 const LATENCY_US: RangeInclusive<u64> = 10..=100;
+
+/// Counts a segment within a node against the limit on traffic, which otherwise sees only the event log.
+pub(super) fn count_segment(segment: &Segment) {
+    if let Some((_, bytes)) = segment.body.data() {
+        count_traffic(bytes.len());
+    }
+}
 
 pub(crate) struct Loopback {
     seed: u64,
@@ -23,9 +30,7 @@ impl Loopback {
     }
 
     pub(crate) fn send(&mut self, now: Duration, segment: Segment) {
-        if let Body::Data(_, _, Bytes(bytes)) = &segment.body {
-            count_traffic(bytes.len());
-        }
+        count_segment(&segment);
 
         let random =
             self.random.get_or_insert_with(|| Box::new(Random::new(self.seed, "loopback")));

@@ -50,12 +50,18 @@ pub struct StreamOptions {
     /// Whether its close is a reset, also if its process is killed.
     pub resets_on_close: bool,
     pub(super) syn_retries: u8,
+    pub(super) is_urgent_inline: bool,
 }
 
 impl StreamOptions {
     /// Sets how often a handshake is repeated before it fails.
     pub fn set_syn_retries(&mut self, retries: u8) {
         self.syn_retries = retries;
+    }
+
+    /// Sets whether an urgent byte stays among the others, as with `SO_OOBINLINE`. By default it does.
+    pub fn set_urgent_inline(&mut self, is_inline: bool) {
+        self.is_urgent_inline = is_inline;
     }
 }
 
@@ -68,6 +74,7 @@ impl Default for StreamOptions {
             user_timeout: None,
             resets_on_close: false,
             syn_retries: SYN_RETRIES,
+            is_urgent_inline: true,
         }
     }
 }

@@ -80,7 +80,9 @@ impl Portable {
             Body::Connect => format!("connects to port {port}"),
             Body::Accept => "accepts".into(),
             Body::Data(_, _, Bytes(bytes)) if bytes.is_empty() => "closes the connection".into(),
-            Body::Data(_, _, Bytes(bytes)) => readable::payload(bytes),
+            Body::Data(_, _, Bytes(bytes)) | Body::Urgent(_, _, Bytes(bytes), _) => {
+                readable::payload(bytes)
+            }
             Body::Reset(ResetCause::Refused) => "refuses the connection".into(),
             Body::Reset(ResetCause::Restarted | ResetCause::Closed) => {
                 "resets the connection".into()
@@ -203,10 +205,7 @@ impl fmt::Debug for Segment {
 
 impl Segment {
     fn summarize(&self) -> SegmentSummary {
-        let (offset, bytes) = match &self.body {
-            Body::Data(_, offset, Bytes(bytes)) => (*offset, &bytes[..]),
-            _ => (0, &[][..]),
-        };
+        let (offset, bytes) = self.body.data().unwrap_or_default();
         let variant = std::mem::discriminant(&self.body);
         let size_class = bytes.len().checked_ilog2();
 
@@ -224,7 +223,7 @@ impl Segment {
     fn refuse(&self) -> Option<Self> {
         let cause = match self.body {
             Body::Connect => ResetCause::Refused,
-            Body::Data(..) | Body::Probe(_) => ResetCause::Closed,
+            Body::Data(..) | Body::Urgent(..) | Body::Probe(_) => ResetCause::Closed,
             // The kernel still holds a closed stream, and takes the acknowledgements of its last segments.
             Body::Accept | Body::Ack(_) | Body::Reset(_) => return None,
         };
@@ -268,6 +267,20 @@ pub(crate) enum Body {
     /// An acknowledgement that asks for one in return.
     Probe(Ack),
     Reset(ResetCause),
+    /// The fields of `Data`, and the offset of the urgent byte among them. It is last, because saved runs hash the variants' numbers.
+    Urgent(Ack, u64, Bytes, u64),
+}
+
+impl Body {
+    /// Returns the offset and the bytes of the stream that it carries.
+    pub(crate) fn data(&self) -> Option<(u64, &[u8])> {
+        match self {
+            Self::Data(_, offset, bytes) | Self::Urgent(_, offset, bytes, _) => {
+                Some((*offset, &bytes.0))
+            }
+            Self::Connect | Self::Accept | Self::Ack(_) | Self::Probe(_) | Self::Reset(_) => None,
+        }
+    }
 }
 
 /// The offsets up to which an end has received the stream, and read it. Space beyond the default buffer counts as read.
@@ -316,7 +329,7 @@ fn describe_segment(Segment { stream, port, body, .. }: &Segment) -> Option<Stri
         Body::Connect => format!("connect to port {port}"),
         Body::Accept => "accept".into(),
         Body::Data(_, _, Bytes(bytes)) if bytes.is_empty() => "end".into(),
-        Body::Data(_, _, bytes) => describe_bytes(bytes),
+        Body::Data(_, _, bytes) | Body::Urgent(_, _, bytes, _) => describe_bytes(bytes),
         Body::Ack(_) | Body::Probe(_) => return None,
         Body::Reset(_) => "reset".into(),
     };

@@ -2,6 +2,7 @@
 //! TCP of Linux. The differential test of `sim/async-example` compares it with real sockets.
 
 mod timers;
+mod urgent;
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use self::urgent::Marks;
 use super::{
     header::OptionalHeader,
     options::{BUFFER_BYTES, StreamOptions},
@@ -113,6 +115,7 @@ pub(crate) struct Connection {
     /// Segments that follow a gap.
     out_of_order: BTreeMap<u64, Bytes>,
     unread: VecDeque<u8>,
+    marks: Marks,
     progress: Ack,
     /// The read offset in the last acknowledgement.
     advertised: u64,
@@ -187,8 +190,8 @@ impl Connection {
 
     /// Returns whether a segment brings new bytes to an end that has shut down both directions, which resets the stream.
     pub(crate) fn rejects(&self, body: &Body) -> bool {
-        let Body::Data(_, offset, Bytes(bytes)) = body else { return false };
-        let is_new = !bytes.is_empty() && *offset >= self.progress.received;
+        let Some((offset, bytes)) = body.data() else { return false };
+        let is_new = !bytes.is_empty() && offset >= self.progress.received;
         is_new && self.has_stopped_reading && !self.is_writable()
     }
 
@@ -287,6 +290,10 @@ impl Connection {
         now: Duration,
         wakers: &mut Vec<Waker>,
     ) {
+        if let Body::Urgent(.., mark) = body {
+            self.announce_mark(mark);
+        }
+
         let ack = match body {
             // The response to an earlier attempt to connect.
             Body::Reset(ResetCause::Refused)
@@ -310,7 +317,7 @@ impl Connection {
                 self.owes_ack = true;
                 ack
             }
-            Body::Data(ack, offset, bytes) => {
+            Body::Data(ack, offset, bytes) | Body::Urgent(ack, offset, bytes, _) => {
                 self.owes_ack = true;
                 self.reassemble(offset, bytes, wakers);
                 // These bytes will never be read.
@@ -349,6 +356,7 @@ impl Connection {
             self.unread.extend(bytes);
             wakers.extend(self.reader.take());
         }
+        self.adopt_mark();
     }
 
     /// Sends what is due, and returns when to call this again. With `fragments`, new bytes are cut at random.
@@ -379,7 +387,7 @@ impl Connection {
         let has_data = self.unacknowledged.len() > first_to_send;
         if has_data {
             for (offset, bytes) in self.unacknowledged.iter().skip(first_to_send) {
-                send(Body::Data(ack, *offset, bytes.clone()));
+                send(self.data_body(ack, *offset, bytes.clone()));
             }
         } else if is_due {
             send(if self.phase == Phase::Connecting { Body::Connect } else { Body::Probe(ack) });

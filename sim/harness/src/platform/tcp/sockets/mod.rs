@@ -1,5 +1,7 @@
 //! The table of a node's streams and listeners.
 
+mod immediate;
+
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -65,6 +67,19 @@ impl StreamKey {
             (server_port, client_port)
         }
     }
+
+    /// Returns a function that addresses the segments of this end to the other.
+    fn envelope(self, connection: &Connection) -> impl Fn(Body) -> Segment + use<> {
+        let to = self.side.opposite();
+        let port = connection.port;
+        let server = connection.server;
+        let header = if connection.phase == Phase::Established {
+            OptionalHeader::NONE
+        } else {
+            connection.header.clone()
+        };
+        move |body| Segment { stream: self.id, to, port, server, body, header: header.clone() }
+    }
 }
 
 /// The streams that a listener has yet to accept, and the task that waits for one.
@@ -125,6 +140,8 @@ pub(crate) struct SocketTable {
     closed: BTreeSet<StreamKey>,
     /// Responses to segments that belong to no connection.
     responses: Vec<(NodeId, Segment)>,
+    /// The segments of this step that were delivered at once, if a capture needs them.
+    pub(crate) captured: Option<Vec<Segment>>,
 }
 
 /// A shared handle to a [`SocketTable`].
@@ -159,6 +176,7 @@ impl Sockets {
             listeners: BTreeMap::new(),
             closed: BTreeSet::new(),
             responses: Vec::new(),
+            captured: None,
         };
 
         Self(Arc::new(Mutex::new(table)))
@@ -254,6 +272,7 @@ impl SocketTable {
         if let Some(connection) = self.connections.get_mut(&key) {
             connection.close();
         }
+        self.deliver_at_once(key);
     }
 
     /// Removes a listener, and resets the streams that it has not accepted.
@@ -262,6 +281,7 @@ impl SocketTable {
             if let Some(connection) = self.connections.get_mut(&key) {
                 connection.abort();
             }
+            self.deliver_at_once(key);
         }
     }
 
@@ -372,6 +392,10 @@ impl SocketTable {
         ));
     }
 
+    fn has_backoff(&self) -> bool {
+        self.platform.has_linux_timers() && !self.is_healed
+    }
+
     /// Sends what is due, and returns when to call this again.
     pub(crate) fn transmit(
         &mut self,
@@ -381,22 +405,13 @@ impl SocketTable {
             send(peer, segment);
         }
 
-        let has_backoff = self.platform.has_linux_timers() && !self.is_healed;
+        let has_backoff = self.has_backoff();
         let mut next = None::<Duration>;
         self.connections.retain(|key, connection| {
-            let stream = key.id;
-            let to = key.side.opposite();
-            let port = connection.port;
-            let server = connection.server;
-            let header = if connection.phase == Phase::Established {
-                OptionalHeader::NONE
-            } else {
-                connection.header.clone()
-            };
+            let wrap = key.envelope(connection);
             let fragments = self.is_fragmenting.then_some(&mut self.fragments);
-            let due = connection.transmit(self.now, has_backoff, fragments, |body| {
-                send(key.peer, Segment { stream, to, port, server, body, header: header.clone() })
-            });
+            let due = connection
+                .transmit(self.now, has_backoff, fragments, |body| send(key.peer, wrap(body)));
 
             if connection.is_finished() {
                 // Only a server's end can be opened by a segment.
