@@ -36,6 +36,7 @@ mod search;
 mod start_up;
 mod status;
 mod stories;
+mod suites;
 mod templates;
 mod travel;
 mod workloads;

@@ -138,7 +138,7 @@ fn probes_for_optional_features_are_not_reported() {
 fn options_without_their_effect_are_reported() {
     require_support!();
     let gaps = Test::of(probe("options_without_effect")).repeats().join("\n");
-    for expected in ["limit on address space", "SIGURG", "0x5420 on a terminal"] {
+    for expected in ["limit on address space", "0x5420 on a terminal"] {
         assert!(gaps.contains(expected), "{gaps}");
     }
 }

@@ -59,6 +59,13 @@ cases!(
     half_close_is_an_edge,
     epoll_checks_its_arguments,
     every_wait_times_out,
+    loopback_is_immediate,
+    loopback_wakes_other_processes,
+    closed_listener_resets_its_queue,
+    urgent_byte_leaves_the_stream,
+    refused_datagram_joins_the_error_queue,
+    unfragmented_datagram_must_fit_the_link,
+    bind_can_leave_the_port_to_connect,
 );
 
 #[test]
@@ -67,9 +74,38 @@ fn calls_without_their_effect_are_reported() {
     run_isolated("missing_effects", &[]);
     let gaps = Test::of(probe("missing_effects")).repeats().join("\n");
 
-    for expected in ["socket option 18 of level 1", "SO_LINGER", "MSG_OOB"] {
+    let options = ["18 of level 1", "3 of level 6", "9 of level 6", "25 of level 6"];
+    for expected in options.into_iter().chain(["SO_LINGER", "SIGURG", "MSG_OOB"]) {
         assert!(gaps.contains(expected), "{gaps}");
     }
+}
+
+#[test]
+fn low_port_is_granted_to_a_command_and_reported() {
+    require_support!();
+    let command = programs::exec::Command::new(executable()).args(["low_port"]);
+    let output = command.run(0).unwrap();
+
+    assert_eq!(output.stdout, b"done\n");
+    assert!(output.not_checked.join("\n").contains("below 1024"), "{:?}", output.not_checked);
+}
+
+#[test]
+fn urgent_byte_reaches_another_node() {
+    require_support!();
+    let test = Test::new(|sim| {
+        sim.role(probe("urgent_server").role("server", 1..=1))
+            .role(probe("urgent_client").role("client", 1..=1))
+    });
+    assert_eq!(test.repeats(), [""; 0]);
+}
+
+#[test]
+fn errors_come_in_the_order_of_the_real_kernel() {
+    require_support!();
+    let Some(expected) = run_isolated("socket_errors", &[]) else { return };
+    let program = probe("socket_errors").file("expected", expected);
+    assert_eq!(Test::of(program).repeats(), [""; 0]);
 }
 
 #[test]

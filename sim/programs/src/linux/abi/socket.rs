@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use libc::{AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, AF_UNSPEC, SHUT_RD, SHUT_RDWR, SHUT_WR, c_int};
+use libc::{
+    AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, AF_UNSPEC, SHUT_RD, SHUT_RDWR, SHUT_WR, c_int, c_ulong,
+};
 use nix::errno::Errno;
 use zerocopy::{FromBytes, Immutable, IntoBytes, network_endian::U16};
 
@@ -123,6 +125,20 @@ pub(crate) struct Ipv6PacketInfo {
     pub(crate) address: [u8; 16],
     pub(crate) interface: u32,
 }
+
+/// A `sock_extended_err`.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
+#[repr(C)]
+pub(crate) struct ExtendedError {
+    pub(crate) number: u32,
+    pub(crate) origin: u8,
+    pub(crate) kind: u8,
+    pub(crate) code: u8,
+    pub(crate) rest: [u8; 9],
+}
+
+/// The request of `sockatmark`, which `libc` lacks.
+pub(crate) const SIOCATMARK: c_ulong = 0x8905;
 
 /// The states that `TCP_INFO` reports.
 pub(crate) enum TcpState {

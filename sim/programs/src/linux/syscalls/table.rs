@@ -231,14 +231,14 @@ fn socket_calls() -> Vec<Row> {
             "TCP_INFO has only the state. An unknown option is reported",
         )
         .shows(1, &SOCKET_OPTION),
-        partial(
-            Sysno::setsockopt,
-            socket::setsockopt,
-            "An option without its effect is reported, unless it only tunes",
-        )
-        .shows(1, &SOCKET_OPTION),
+        partial(Sysno::setsockopt, socket::setsockopt, "An option without its effect is reported")
+            .shows(1, &SOCKET_OPTION),
         emulated(Sysno::recvfrom, messages::recvfrom).shows(4, &[ADDRESS]),
-        partial(Sysno::sendto, messages::sendto, "No urgent data, and no Fast Open"),
+        partial(
+            Sysno::sendto,
+            messages::sendto,
+            "No urgent data on Unix sockets, and no Fast Open",
+        ),
         partial(Sysno::recvmsg, messages::recvmsg, CONTROL),
         partial(Sysno::sendmsg, messages::sendmsg, CONTROL),
         partial(Sysno::recvmmsg, messages::recvmmsg, "A timeout ends at the first message"),

@@ -43,9 +43,7 @@ fn skopeo(directory: &Directory, arguments: &str) {
 fn assert_runs(directory: &Directory, image: &str, tool: &str) -> String {
     let output = fetch(directory, image, tool).exits_with(0);
     assert!(output.stdout.contains("uid: 7\n"), "{}", output.stdout);
-
-    // Only some processors cause this line.
-    output.stderr.split_inclusive('\n').filter(|line| !line.contains("trap CPUID")).collect()
+    output.stderr
 }
 
 fn fetch(directory: &Directory, image: &str, tool: &str) -> Output {

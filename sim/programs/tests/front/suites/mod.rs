@@ -3,6 +3,7 @@
 //! Each project is installed from its package, once, in a directory of its own under `target/`.
 
 mod network;
+mod processes;
 
 use std::{
     env,

@@ -184,6 +184,5 @@ CASE(harmless_probes) {
 CASE(options_without_effect) {
     CHECK(setrlimit(RLIMIT_AS, &(struct rlimit){1L << 40, RLIM_INFINITY}) == 0);
     CHECK(file_has("/proc/self/limits", "Max address space         1099511627776        unlimited  "));
-    CHECK(fcntl(1, F_SETOWN, getpid()) == 0);
     FAILS(ioctl(open_pair().master, TIOCPKT, &(int){1}), ENOTTY);
 }

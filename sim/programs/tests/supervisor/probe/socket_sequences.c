@@ -2,10 +2,12 @@
 //
 // It prints each result, or compares it with the file `expected` if that exists. The sequences avoid what depends on the
 // kernel's version or settings, such as the numbers of ephemeral ports and the capacities of sockets.
+//
+// No sequence ever sleeps, and each step ends with a poll of all descriptors. A pause would hide an effect that comes late.
 
 #include <stdarg.h>
 
-enum { NET_SLOTS = 4, NET_STEPS = 40, NET_MAX_SENDS = 10 };
+enum { NET_SLOTS = 6, NET_STEPS = 40, NET_MAX_SENDS = 10 };
 enum net_subject { NET_PIPE, NET_TCP, NET_UDP, NET_UNIX_STREAM, NET_UNIX_PACKETS, NET_UNIX_DATAGRAMS, NET_SUBJECTS };
 
 static struct {
@@ -15,8 +17,10 @@ static struct {
     int fds[NET_SLOTS];
     // Whether a socket has been connected since it was created, and whether it has tried.
     int was_connected[NET_SLOTS], has_tried[NET_SLOTS];
-    // Whether any connection has been closed or shut down.
-    int has_ended;
+    // Whether any connection has been closed or shut down, and whether for reading.
+    int has_ended, has_stopped_reading;
+    // Whether all sockets have SO_REUSEADDR, so that no connection keeps a port from them.
+    int reuses_ports;
     int slot, sends, epoll, broken_pipes;
     FILE *expected;
     unsigned char output[80000], input[80000];
@@ -54,9 +58,14 @@ static void net_count_broken_pipe(int number) {
     net.broken_pipes++;
 }
 
-// Lets the segments of TCP arrive. The real loopback interface delivers them within the call.
-static void net_settle(void) {
-    if (net.subject == NET_TCP && !getenv("ISOLATE")) usleep(2000);
+static void net_poll_all(void) {
+    struct pollfd entries[NET_SLOTS];
+    for (int slot = 0; slot < NET_SLOTS; slot++) entries[slot] = (struct pollfd){net.fds[slot], POLLIN | POLLOUT | POLLPRI | POLLRDHUP};
+    int count = poll(entries, NET_SLOTS, 0);
+
+    char events[NET_SLOTS * 5 + 1];
+    for (int slot = 0; slot < NET_SLOTS; slot++) sprintf(events + slot * 5, " %04hx", entries[slot].revents);
+    net_note(count, "poll%s", events);
 }
 
 static int net_is_unix(void) {
@@ -93,7 +102,7 @@ static void net_replace(int slot, int fd, int is_connected) {
     net.fds[slot] = fd;
     net.was_connected[slot] = is_connected;
     net_note(slot, "replace");
-    net_settle();
+    net_poll_all();
 }
 
 static void net_open(void) {
@@ -106,15 +115,16 @@ static void net_open(void) {
     }
 
     int fd = socket(net_is_unix() ? AF_UNIX : AF_INET, net_kind() | SOCK_NONBLOCK, 0);
-    int reuses = net_draw(2);
+    int reuses = net.reuses_ports || net_draw(2);
     if (net.subject == NET_TCP) CHECK(set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1) == 0);
     if (net.subject == NET_TCP) net_note(set_option(fd, SOL_SOCKET, SO_REUSEADDR, reuses), "reuse %d", reuses);
+    if (net.subject == NET_UDP) net_note(set_option(fd, SOL_SOCKET, SO_REUSEADDR, net.reuses_ports), "reuse");
     net_replace(net.slot, fd, 0);
 }
 
 static void net_bind(int fd, int number) {
     // A known difference: on Linux, a reset frees the port of a connection early.
-    if (net.subject == NET_TCP && (net.was_connected[net.slot] || net.has_ended)) return;
+    if (net.subject == NET_TCP && (net.was_connected[net.slot] || (net.has_ended && !net.reuses_ports))) return;
     struct sockaddr_storage address;
     net_note(bind(fd, (void *)&address, net_address(&address, number)), "bind %d", number);
 }
@@ -132,7 +142,7 @@ static void net_connect(int fd, int number) {
     length = net_address(&address, number);
     int result = net_note(connect(fd, (void *)&address, length), "connect %d", number);
     if (net.subject == NET_TCP) {
-        net_settle();
+        net_poll_all();
         result = net_note(connect(fd, (void *)&address, length), "connect again");
     }
     net.was_connected[net.slot] |= result == 0;
@@ -143,6 +153,13 @@ static void net_listen(int fd) {
     // A known difference: Linux may refuse this after a failed `connect`.
     if (net.subject == NET_TCP && net.has_tried[net.slot]) return;
     net_note(listen(fd, net_is_unix() ? net_draw(2) : 64), "listen");
+}
+
+// Closes a socket, and serves the first address with a new one.
+static void net_serve_again(void) {
+    net_open();
+    net_bind(net.fds[net.slot], 0);
+    net_listen(net.fds[net.slot]);
 }
 
 static void net_accept(int fd, int slot) {
@@ -178,7 +195,10 @@ static void net_send(int fd) {
         message.msg_control = &control;
         message.msg_controllen = CMSG_LEN(sizeof(int));
     }
-    net_note(sendmsg(fd, &message, 0), "send %zu to %d, control %zu", data.iov_len, target, message.msg_controllen);
+
+    // A known difference: on Linux, an urgent byte raises POLLPRI even if its segment resets the connection.
+    int flags = net.subject == NET_TCP && !net.has_stopped_reading ? NET_PICK(0, 0, MSG_OOB) : 0;
+    net_note(sendmsg(fd, &message, flags), "send %zu to %d, control %zu, flags %#x", data.iov_len, target, message.msg_controllen, flags);
 }
 
 static void net_receive(int fd) {
@@ -186,6 +206,8 @@ static void net_receive(int fd) {
     struct iovec data = {net.input, NET_PICK(1, 5, 1000)};
     struct msghdr message = {&from, sizeof from, &data, 1};
     int flags = NET_PICK(0, 0, MSG_PEEK, MSG_WAITALL, MSG_TRUNC);
+    if (net.subject == NET_TCP && net_draw(4) == 0) flags |= MSG_OOB;
+    if (net.subject == NET_UDP && net_draw(4) == 0) flags |= MSG_ERRQUEUE;
 
     memset(net.input, 0, 1000);
     long count = net_note(recvmsg(fd, &message, flags), "receive %zu, flags %#x", data.iov_len, flags);
@@ -200,22 +222,33 @@ static void net_shut_down(int fd) {
     // A datagram that cannot be sent and has no receiver could fail for either reason.
     int how = net.subject == NET_UNIX_DATAGRAMS ? SHUT_RD : NET_PICK(SHUT_RD, SHUT_WR, SHUT_WR, SHUT_RDWR);
     net.has_ended = 1;
+    net.has_stopped_reading |= how != SHUT_WR;
     net_note(shutdown(fd, how), "shutdown %d", how);
 }
 
-static void net_poll(int fd) {
-    net_note(events_of(fd, POLLIN | POLLOUT | POLLPRI | POLLRDHUP, 0), "poll");
-    if (net_draw(2)) return;
+// Sets where a socket finds what arrives out of band.
+static void net_set_out_of_band(int fd) {
+    int is_on = net_draw(4) > 0;
+    if (net.subject == NET_UDP) net_note(set_option(fd, IPPROTO_IP, IP_RECVERR, is_on), "queue errors %d", is_on);
+    if (net.subject != NET_TCP) return;
 
+    net_note(sockatmark(fd), "at mark");
+    net_note(set_option(fd, SOL_SOCKET, SO_OOBINLINE, !is_on), "inline %d", !is_on);
+}
+
+static void net_epoll(int fd) {
     int operation = NET_PICK(EPOLL_CTL_ADD, EPOLL_CTL_ADD, EPOLL_CTL_MOD, EPOLL_CTL_DEL);
     struct epoll_event event = {NET_PICK(EPOLLIN, EPOLLOUT, EPOLLRDHUP, EPOLLIN | EPOLLONESHOT), {.u32 = net.slot}};
     net_note(epoll_ctl(net.epoll, operation, fd, &event), "epoll_ctl %d, events %#x", operation, event.events);
 
     struct epoll_event found[NET_SLOTS];
-    uint64_t events = 0;
+    unsigned events[NET_SLOTS] = {0};
     int count = epoll_wait(net.epoll, found, NET_SLOTS, 0);
-    for (int index = 0; index < count; index++) events |= (uint64_t)found[index].events << 16 * found[index].data.u32;
-    net_note(count, "epoll_wait %#lx", events);
+    for (int index = 0; index < count; index++) events[found[index].data.u32] |= found[index].events;
+    for (int slot = 0; slot < NET_SLOTS; slot++) {
+        if (events[slot]) net_note(events[slot], "events of %d", slot);
+    }
+    net_note(count, "epoll_wait");
 }
 
 static void net_count_unread(int fd) {
@@ -228,7 +261,7 @@ static void net_socket_step(int fd) {
     socklen_t length = sizeof peer;
     struct linger reset = {1, 0};
 
-    switch (net_draw(24)) {
+    switch (net_draw(26)) {
     case 0 ... 1: net_open(); break;
     case 2 ... 3: net_bind(fd, net_draw(3)); break;
     case 4 ... 5: net_connect(fd, NET_PICK(0, 0, 1)); break;
@@ -243,9 +276,10 @@ static void net_socket_step(int fd) {
         if (net.was_connected[net.slot]) net_count_unread(fd);
         if (net_draw(2)) net_note(setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset), "linger");
         break;
-    default: net_poll(fd);
+    case 21: net_serve_again(); break;
+    case 22 ... 23: net_set_out_of_band(fd); break;
+    default: net_epoll(fd);
     }
-    net_settle();
 }
 
 static void net_pipe_step(int fd) {
@@ -261,11 +295,11 @@ static void net_pipe_step(int fd) {
     case 17 ... 18: net_note(tee(fd, net.fds[other], size, 0), "tee %d to %d", size, other); break;
     case 19: net_note(fcntl(fd, F_SETPIPE_SZ, size), "resize %d", size); break;
     case 20: net_count_unread(fd); break;
-    default: net_poll(fd);
+    default: net_epoll(fd);
     }
 }
 
-// Makes the first socket a server, and the second its client, because random calls would seldom do so.
+// Makes the first socket a server, and two others its clients, because random calls would seldom do so.
 static void net_begin_connected(void) {
     net.slot = 0;
     net_bind(net.fds[0], 0);
@@ -274,6 +308,10 @@ static void net_begin_connected(void) {
     net.slot = 1;
     net_connect(net.fds[1], 0);
     net_accept(net.fds[0], 2);
+
+    // This one stays in the queue.
+    net.slot = 3;
+    net_connect(net.fds[3], 0);
 }
 
 static void net_run_sequence(void) {
@@ -281,6 +319,8 @@ static void net_run_sequence(void) {
     net.subject = net.seed % NET_SUBJECTS;
     net.sends = 0;
     net.has_ended = 0;
+    net.has_stopped_reading = 0;
+    net.reuses_ports = net_draw(2);
     net.broken_pipes = 0;
     net.epoll = epoll_create1(0);
     memset(net.fds, -1, sizeof net.fds);
@@ -288,8 +328,10 @@ static void net_run_sequence(void) {
     for (net.slot = 0; net.slot < NET_SLOTS; net.slot++) net_open();
     if (net.subject != NET_PIPE && net_draw(4) > 0) net_begin_connected();
     for (int step = 0; step < NET_STEPS; step++) {
-        net.slot = net_draw(NET_SLOTS);
+        // Half of the steps go to the first connection, so that long exchanges occur.
+        net.slot = net_draw(2) ? 1 + net_draw(2) : net_draw(NET_SLOTS);
         (net.subject == NET_PIPE ? net_pipe_step : net_socket_step)(net.fds[net.slot]);
+        net_poll_all();
     }
     net_note(net.broken_pipes, "signals");
 

@@ -58,5 +58,9 @@ CASE(missing_effects) {
     int fd = tcp_with(SO_RCVLOWAT, 10);
     struct linger linger = {1, 5};
     CHECK(setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof linger) == 0);
-    CHECK(send(fd, "!", 1, MSG_OOB | MSG_NOSIGNAL) == -1);
+    CHECK(set_option(fd, IPPROTO_TCP, TCP_CORK, 1) == 0);
+    CHECK(set_option(fd, IPPROTO_TCP, TCP_DEFER_ACCEPT, 1) == 0);
+    CHECK(set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, 1) == 0);
+    CHECK(fcntl(fd, F_SETOWN, getpid()) == 0);
+    CHECK(send(socket(AF_UNIX, SOCK_STREAM, 0), "!", 1, MSG_OOB | MSG_NOSIGNAL) == -1);
 }

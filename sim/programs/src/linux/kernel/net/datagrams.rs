@@ -26,6 +26,12 @@ pub(crate) struct Datagram {
     pub(crate) bytes: Vec<u8>,
 }
 
+impl Datagram {
+    fn space(&self) -> usize {
+        self.bytes.len() + OVERHEAD_BYTES
+    }
+}
+
 /// The datagrams that wait at one socket.
 #[derive(Default)]
 pub(crate) struct Inbox {
@@ -33,6 +39,12 @@ pub(crate) struct Inbox {
     pub(crate) peer: Option<SocketAddr>,
     pub(crate) capacity: usize,
     pub(crate) edges: u64,
+    /// Whether its next call fails, because one of its datagrams has found no socket.
+    pub(crate) is_refused: bool,
+    /// Whether it keeps such datagrams of IPv4, and of IPv6.
+    pub(crate) keeps_refused_ipv4: bool,
+    pub(crate) keeps_refused_ipv6: bool,
+    refused: VecDeque<Datagram>,
     datagrams: VecDeque<Datagram>,
     used: usize,
 }
@@ -43,13 +55,45 @@ impl Inbox {
     }
 
     pub(crate) fn pop(&mut self) -> Option<Datagram> {
-        self.datagrams.pop_front().inspect(|first| self.used -= first.bytes.len() + OVERHEAD_BYTES)
+        self.datagrams.pop_front().inspect(|first| self.used -= first.space())
+    }
+
+    pub(crate) fn has_error(&self) -> bool {
+        self.is_refused || !self.refused.is_empty()
+    }
+
+    /// Takes the oldest of its own datagrams that have found no socket. The next one becomes the pending error.
+    pub(crate) fn pop_refused(&mut self) -> Option<Datagram> {
+        let first = self.refused.pop_front()?;
+        self.used -= first.space();
+        self.is_refused = !self.refused.is_empty();
+        self.edges += u64::from(self.is_refused);
+        Some(first)
+    }
+
+    pub(crate) fn drop_refused(&mut self) {
+        self.used -= self.refused.drain(..).map(|datagram| datagram.space()).sum::<usize>();
+    }
+
+    /// Notes that one of its own datagrams has found no socket. By default only a connected socket learns of that.
+    fn refuse(&mut self, datagram: Datagram) {
+        let is_ipv4 = datagram.header.target.is_ipv4();
+        let is_kept = if is_ipv4 { self.keeps_refused_ipv4 } else { self.keeps_refused_ipv6 };
+        if is_kept && self.used < self.capacity {
+            self.used += datagram.space();
+            self.refused.push_back(datagram);
+        }
+
+        if is_kept || self.peer.is_some() {
+            self.is_refused = true;
+            self.edges += 1;
+        }
     }
 
     /// Adds a datagram, or drops it if the buffer is full.
     fn push(&mut self, datagram: Datagram) {
         if self.used < self.capacity {
-            self.used += datagram.bytes.len() + OVERHEAD_BYTES;
+            self.used += datagram.space();
             self.datagrams.push_back(datagram);
             self.edges += 1;
         }
@@ -67,6 +111,15 @@ impl Receiver {
     /// Sends a datagram from its port to another node.
     pub(crate) fn send(&self, to: NodeId, datagram: Datagram) {
         self.port.socket.send_with(to, datagram.header, datagram.bytes);
+    }
+
+    pub(super) fn deliver(&self, datagram: Datagram) {
+        self.inbox.borrow_mut().push(datagram);
+    }
+
+    /// Returns a datagram to its sender, because no socket has its target.
+    pub(super) fn refuse(&self, datagram: Datagram) {
+        self.inbox.borrow_mut().refuse(datagram);
     }
 
     fn binding(&self) -> Binding {
@@ -110,21 +163,18 @@ impl UdpPort {
         self.receivers.borrow().iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// Hands a datagram to its socket, and returns whether it has one.
-    pub(super) fn deliver(&self, datagram: Datagram, seed: u64) -> bool {
-        let header = datagram.header;
+    /// Returns the socket that gets a datagram with these addresses.
+    pub(super) fn find_receiver(&self, header: &IpHeader, seed: u64) -> Option<Rc<Receiver>> {
         let mut receivers = self.receivers();
-        let best = receivers.iter().filter_map(|receiver| receiver.rank(&header)).max();
-        receivers.retain(|receiver| best.is_some() && receiver.rank(&header) == best);
+        let best = receivers.iter().filter_map(|receiver| receiver.rank(header)).max();
+        receivers.retain(|receiver| best.is_some() && receiver.rank(header) == best);
 
         // With `SO_REUSEADDR` alone, the socket that was bound last gets all.
         let chosen = match receivers.last() {
             Some(last) if last.binding().reuses_port => spread(&receivers, header.source, seed),
             last => last,
         };
-        let Some(receiver) = chosen else { return false };
-        receiver.inbox.borrow_mut().push(datagram);
-        true
+        chosen.cloned()
     }
 
     /// Delivers the datagrams that have arrived from other nodes.
@@ -136,8 +186,9 @@ impl UdpPort {
             let bound = self.receivers().into_iter().map(|receiver| receiver.binding());
             if let Some(header) =
                 header.or_else(|| implied_header(bound, hosts, arrived.from, arrived.port))
+                && let Some(receiver) = self.find_receiver(&header, seed)
             {
-                self.deliver(Datagram { header, bytes: arrived.bytes }, seed);
+                receiver.deliver(Datagram { header, bytes: arrived.bytes });
             }
         }
     }

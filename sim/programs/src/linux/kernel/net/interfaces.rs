@@ -24,7 +24,7 @@ use crate::{
     supervision::ipv6_of,
 };
 
-const MTU: u32 = 1_500;
+pub(crate) const MTU: u32 = 1_500;
 const LOOPBACK_INDEX: u32 = 1;
 const ETHERNET_INDEX: u32 = 2;
 

@@ -94,10 +94,16 @@ impl NetworkStack {
     pub(crate) fn connect_tcp(&mut self, node: NodeId, header: IpHeader) -> Stream {
         let target = header.target;
         let port = self.tcp.get(&target.port()).and_then(Weak::upgrade);
-        if is_name_server(target) && port.is_none_or(|port| !port.covers(target.ip())) {
+        if is_name_server(target) && port.as_ref().is_none_or(|port| !port.covers(target.ip())) {
             return self.name_server.connect(&self.network, &self.hosts);
         }
-        self.network.connect_with(node, header)
+
+        // Within the node, the handshake is over by now.
+        let stream = self.network.connect_with(node, header);
+        if let Some(port) = port.filter(|_| node == self.hosts.own()) {
+            port.distribute(&self.hosts, self.seed);
+        }
+        stream
     }
 
     pub(crate) fn open_udp(
@@ -110,22 +116,26 @@ impl NetworkStack {
             .join(reservation, inbox)
     }
 
-    /// Delivers a datagram within the node, and returns whether a socket or the name server has its address.
-    pub(crate) fn loop_back(&mut self, datagram: Datagram, recorder: &mut Recorder) -> bool {
-        if !is_name_server(datagram.header.target) {
-            return self.deliver(datagram);
+    /// Delivers a datagram within the node. If nothing has its address, the socket that would get a reply learns of that.
+    pub(crate) fn loop_back(&mut self, datagram: Datagram, recorder: &mut Recorder) {
+        let header = datagram.header;
+        if let Some(receiver) = self.find_receiver(&header) {
+            return receiver.deliver(datagram);
         }
 
-        if !self.deliver(datagram.clone())
-            && let Some(reply) = self.name_server.serve_datagram(&datagram, &self.hosts, recorder)
+        let Some(sender) = self.find_receiver(&IpHeader::new(header.target, header.source)) else {
+            return;
+        };
+        if !is_name_server(header.target) {
+            sender.refuse(datagram);
+        } else if let Some(reply) =
+            self.name_server.serve_datagram(&datagram, &self.hosts, recorder)
         {
-            self.deliver(reply);
+            sender.deliver(reply);
         }
-        true
     }
 
-    fn deliver(&self, datagram: Datagram) -> bool {
-        let port = self.udp.get(&datagram.header.target.port()).and_then(Weak::upgrade);
-        port.is_some_and(|port| port.deliver(datagram, self.seed))
+    fn find_receiver(&self, header: &IpHeader) -> Option<Rc<Receiver>> {
+        self.udp.get(&header.target.port())?.upgrade()?.find_receiver(header, self.seed)
     }
 }

@@ -2,11 +2,15 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    ops::Range,
     rc::Rc,
 };
 
 use harness::{NodeId, guest::IpHeader};
-use libc::{AF_INET6, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR, SO_REUSEPORT, SOL_SOCKET, c_int};
+use libc::{
+    AF_INET6, IP_BIND_ADDRESS_NO_PORT, IPPROTO_IP, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR,
+    SO_REUSEPORT, SOL_SOCKET, c_int,
+};
 use nix::errno::Errno;
 
 use super::options::Options;
@@ -21,10 +25,14 @@ use crate::linux::{
     },
 };
 
+const PRIVILEGED_PORTS: Range<u16> = 1..1_024;
+
 pub(super) struct LocalAddress {
     is_ipv6: bool,
     /// The argument of `bind`. What it has left open is open again after a disconnect.
     requested: SocketAddr,
+    /// Whether `bind` leaves the choice of a port to the first use.
+    defers_port: bool,
     binding: Binding,
     reservation: Option<Rc<Reservation>>,
 }
@@ -43,14 +51,14 @@ impl LocalAddress {
             reuses_port: false,
             is_listening: false,
         };
-        Self { is_ipv6, requested: address, binding, reservation: None }
+        Self { is_ipv6, requested: address, defers_port: false, binding, reservation: None }
     }
 
     /// Returns the address of a connection that this listener has accepted.
     pub(super) fn of_connection(&self, network: &mut NetworkStack, address: SocketAddr) -> Self {
         let binding = Binding { address, is_listening: false, ..self.binding };
         let reservation = Some(network.ports.reserve(binding));
-        Self { is_ipv6: self.is_ipv6, requested: address, binding, reservation }
+        Self { is_ipv6: self.is_ipv6, requested: address, defers_port: false, binding, reservation }
     }
 
     fn update(&mut self, change: impl FnOnce(&mut Binding)) {
@@ -61,11 +69,16 @@ impl LocalAddress {
     }
 
     pub(super) fn configure(&mut self, options: &Options) {
+        self.defers_port = options.is_on(IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT);
         self.update(|binding| {
             binding.is_ipv6_only = options.is_on(IPPROTO_IPV6, IPV6_V6ONLY);
             binding.reuses_address = options.is_on(SOL_SOCKET, SO_REUSEADDR);
             binding.reuses_port = options.is_on(SOL_SOCKET, SO_REUSEPORT);
         });
+    }
+
+    pub(super) fn is_ipv6(&self) -> bool {
+        self.is_ipv6
     }
 
     pub(super) fn address(&self) -> Address {
@@ -109,6 +122,20 @@ impl LocalAddress {
         }
         if self.is_bound() || address.is_ipv4() && self.binding.is_ipv6_only {
             return Err(Errno::EINVAL);
+        }
+
+        // Any user may take such a port, as in a container. Servers rely on that, but a test may expect the refusal.
+        let is_privileged = PRIVILEGED_PORTS.contains(&address.port());
+        if is_privileged && context.sender.user != 0 && context.recorder.is_command() {
+            context
+                .recorder
+                .report("binds a port below 1024, which outside a container only root can");
+        }
+
+        if address.port() == 0 && self.defers_port {
+            self.requested = address;
+            self.binding.address = address;
+            return Ok(());
         }
 
         let ports = &mut context.network.ports;

@@ -1,5 +1,6 @@
 //! Sockets. A `Socket` is the file, with its options. Its `Transport` is TCP, UDP, Unix or netlink.
 
+mod error_queue;
 mod internet;
 mod netlink;
 mod option_table;

@@ -1,4 +1,4 @@
-//! The numeric options of sockets that have their effect, or are harmless without it. Any other is reported.
+//! The numeric options of sockets. Each has its effect, or has none on Linux in a network such as this. Any other is reported.
 
 use std::ops::RangeInclusive;
 
@@ -21,8 +21,10 @@ const MAX_KEEPALIVE_SECONDS: c_int = 32_767;
 enum Values {
     Flag,
     Range(RangeInclusive<c_int>),
-    /// A byte, or -1 for the default.
-    Byte,
+    /// A byte that is at least `min`, or -1 for the default.
+    Byte {
+        min: u8,
+    },
 }
 
 pub(super) struct Definition {
@@ -41,17 +43,23 @@ fn number(default: c_int, range: RangeInclusive<c_int>) -> Definition {
 }
 
 fn byte(default: c_int) -> Definition {
-    Definition { values: Values::Byte, default, is_reported: false }
+    Definition { values: Values::Byte { min: 0 }, default, is_reported: false }
 }
 
 fn effective(level: c_int, name: c_int) -> Option<Definition> {
     Some(match (level, name) {
-        (SOL_SOCKET, SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE | SO_PASSCRED)
-        | (IPPROTO_IP, IP_PKTINFO | IP_RECVTTL | IP_RECVTOS)
+        (SOL_SOCKET, SO_REUSEADDR | SO_REUSEPORT | SO_KEEPALIVE | SO_PASSCRED | SO_OOBINLINE)
+        | (
+            IPPROTO_IP,
+            IP_PKTINFO | IP_RECVTTL | IP_RECVTOS | IP_RECVERR | IP_BIND_ADDRESS_NO_PORT,
+        )
+        | (IPPROTO_IPV6, IPV6_RECVERR | IPV6_DONTFRAG)
         | (IPPROTO_IPV6, IPV6_V6ONLY | IPV6_RECVPKTINFO | IPV6_RECVHOPLIMIT | IPV6_RECVTCLASS) => {
             flag(false)
         }
-        (IPPROTO_IP, IP_TTL) | (IPPROTO_IPV6, IPV6_UNICAST_HOPS) => byte(64),
+        (IPPROTO_IP, IP_MTU_DISCOVER) | (IPPROTO_IPV6, IPV6_MTU_DISCOVER) => number(1, 0..=5),
+        (IPPROTO_IP, IP_TTL) => Definition { values: Values::Byte { min: 1 }, ..byte(64) },
+        (IPPROTO_IPV6, IPV6_UNICAST_HOPS) => byte(64),
         (IPPROTO_IP, IP_TOS) | (IPPROTO_IPV6, IPV6_TCLASS) => byte(0),
         (IPPROTO_TCP, TCP_KEEPIDLE) => number(7_200, 1..=MAX_KEEPALIVE_SECONDS),
         (IPPROTO_TCP, TCP_KEEPINTVL) => number(75, 1..=MAX_KEEPALIVE_SECONDS),
@@ -64,28 +72,21 @@ fn effective(level: c_int, name: c_int) -> Option<Definition> {
 
 fn harmless(level: c_int, name: c_int) -> Option<Definition> {
     Some(match (level, name) {
-        // These only tune when bytes travel and how they are cut, of which a stream promises nothing.
-        (IPPROTO_TCP, TCP_NODELAY | TCP_CORK | TCP_FASTOPEN_CONNECT) => flag(false),
+        // Bytes and acknowledgements always leave at once, and a stream promises nothing of how they are cut.
+        (IPPROTO_TCP, TCP_NODELAY) => flag(false),
         (IPPROTO_TCP, TCP_QUICKACK) => flag(true),
         (IPPROTO_TCP, TCP_MAXSEG) => number(1_460, 0..=32_767),
-        (IPPROTO_TCP, TCP_FASTOPEN | TCP_NOTSENT_LOWAT) | (SOL_SOCKET, SO_PRIORITY) => {
-            number(0, ANY)
-        }
 
-        // Linux too hands over a connection without data, when this time has passed.
-        (IPPROTO_TCP, TCP_DEFER_ACCEPT) => number(0, ANY),
+        // No server gives out a cookie, as by default on Linux, so each connection has its ordinary handshake.
+        (IPPROTO_TCP, TCP_FASTOPEN) => number(0, ANY),
+        (IPPROTO_TCP, TCP_FASTOPEN_CONNECT) => flag(false),
 
-        // It only saves ports.
-        (IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT) => flag(false),
+        // The network has no router, and no queue in which a packet could overtake others.
+        (SOL_SOCKET, SO_DONTROUTE) => flag(false),
+        (SOL_SOCKET, SO_PRIORITY) => number(0, ANY),
 
-        // The network has no router and no ICMP, and carries a datagram of any size in one piece.
-        (SOL_SOCKET, SO_DONTROUTE)
-        | (IPPROTO_IP, IP_RECVERR)
-        | (IPPROTO_IPV6, IPV6_RECVERR | IPV6_DONTFRAG) => flag(false),
-        (IPPROTO_IP, IP_MTU_DISCOVER) | (IPPROTO_IPV6, IPV6_MTU_DISCOVER) => number(1, 0..=5),
-
-        // Urgent data, broadcasts and multicasts are reported when they are sent.
-        (SOL_SOCKET, SO_OOBINLINE | SO_BROADCAST) => flag(false),
+        // Broadcasts and multicasts are reported when they are sent.
+        (SOL_SOCKET, SO_BROADCAST) => flag(false),
         (IPPROTO_IP, IP_MULTICAST_LOOP | IP_MULTICAST_ALL)
         | (IPPROTO_IPV6, IPV6_MULTICAST_LOOP | IPV6_MULTICAST_ALL) => flag(true),
         (IPPROTO_IP, IP_MULTICAST_TTL) | (IPPROTO_IPV6, IPV6_MULTICAST_HOPS) => byte(1),
@@ -96,7 +97,8 @@ fn harmless(level: c_int, name: c_int) -> Option<Definition> {
 fn reported(level: c_int, name: c_int) -> Option<Definition> {
     let definition = match (level, name) {
         (SOL_SOCKET, SO_RCVLOWAT) => number(1, ANY),
-        (SOL_SOCKET, SO_TIMESTAMP) => flag(false),
+        (SOL_SOCKET, SO_TIMESTAMP) | (IPPROTO_TCP, TCP_CORK) => flag(false),
+        (IPPROTO_TCP, TCP_DEFER_ACCEPT | TCP_NOTSENT_LOWAT) => number(0, ANY),
         _ => return None,
     };
     Some(Definition { is_reported: true, ..definition })
@@ -112,8 +114,8 @@ impl Definition {
         match &self.values {
             Values::Flag => Ok((value != 0).into()),
             Values::Range(range) if range.contains(&value) => Ok(value),
-            Values::Byte if value == -1 => Ok(self.default),
-            Values::Byte if u8::try_from(value).is_ok() => Ok(value),
+            Values::Byte { .. } if value == -1 => Ok(self.default),
+            Values::Byte { min } if u8::try_from(value).is_ok_and(|byte| byte >= *min) => Ok(value),
             _ => Err(Errno::EINVAL),
         }
     }

@@ -84,8 +84,14 @@ fn parse(
             Ok(Linger { is_enabled: (is_enabled != 0).into(), seconds }.as_bytes().to_vec())
         }
 
-        // The network has no congestion.
-        (IPPROTO_TCP, TCP_CONGESTION) => Ok(padded::<ALGORITHM_NAME_BYTES>(bytes).to_vec()),
+        // The network has no congestion, so only the name matters. Which others exist depends on a kernel's modules.
+        (IPPROTO_TCP, TCP_CONGESTION) => {
+            let algorithm = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+            if !matches!(algorithm, b"cubic" | b"reno") {
+                recorder.report("sets TCP_CONGESTION to an algorithm that a kernel may lack");
+            }
+            Ok(padded::<ALGORITHM_NAME_BYTES>(algorithm).to_vec())
+        }
         _ => parse_number(level, name, bytes, recorder),
     }
 }

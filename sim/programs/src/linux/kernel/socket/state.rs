@@ -4,9 +4,9 @@ use std::{cell::RefMut, rc::Rc};
 
 use libc::{
     AF_INET, AF_INET6, AF_NETLINK, AF_UNIX, IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP,
-    IPV6_V6ONLY, S_IFSOCK, SO_ACCEPTCONN, SO_DOMAIN, SO_ERROR, SO_PEERCRED, SO_PROTOCOL,
-    SO_RCVTIMEO, SO_SNDLOWAT, SO_SNDTIMEO, SO_TYPE, SOCK_STREAM, SOL_NETLINK, SOL_SOCKET, TCP_INFO,
-    c_int,
+    IPV6_V6ONLY, S_IFSOCK, SO_ACCEPTCONN, SO_BINDTODEVICE, SO_DOMAIN, SO_ERROR, SO_PEERCRED,
+    SO_PROTOCOL, SO_RCVTIMEO, SO_SNDLOWAT, SO_SNDTIMEO, SO_TYPE, SOCK_STREAM, SOL_NETLINK,
+    SOL_SOCKET, TCP_INFO, c_int,
 };
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
@@ -118,12 +118,12 @@ impl Socket {
         }
     }
 
-    pub(crate) fn set_option(
-        &mut self,
+    /// Fails as `setsockopt` does before it reads a value of this length.
+    pub(crate) fn check_setting(
+        &self,
         level: c_int,
         name: c_int,
-        bytes: &[u8],
-        recorder: &mut Recorder,
+        length: usize,
     ) -> Result<(), Errno> {
         if !self.has_level(level) {
             return Err(if self.family == AF_UNIX {
@@ -132,6 +132,19 @@ impl Socket {
                 Errno::ENOPROTOOPT
             });
         }
+
+        let needs_number = level == SOL_SOCKET && name != SO_BINDTODEVICE;
+        if needs_number && length < size_of::<c_int>() { Err(Errno::EINVAL) } else { Ok(()) }
+    }
+
+    /// Sets an option of one of its levels.
+    pub(crate) fn set_option(
+        &mut self,
+        level: c_int,
+        name: c_int,
+        bytes: &[u8],
+        recorder: &mut Recorder,
+    ) -> Result<(), Errno> {
         if level == IPPROTO_IPV6
             && name == IPV6_V6ONLY
             && self.transport.local_address().internet()?.port() != 0
@@ -144,17 +157,22 @@ impl Socket {
         Ok(())
     }
 
+    /// Fails as `getsockopt` does at a level that the socket lacks.
+    pub(crate) fn check_readable_level(&self, level: c_int) -> Result<(), Errno> {
+        match self.family {
+            _ if self.has_level(level) => Ok(()),
+            AF_UNIX | AF_INET => Err(Errno::EOPNOTSUPP),
+            _ => Err(Errno::ENOPROTOOPT),
+        }
+    }
+
+    /// Returns an option of one of its levels.
     pub(crate) fn option(
         &mut self,
         level: c_int,
         name: c_int,
         recorder: &mut Recorder,
     ) -> Result<Vec<u8>, Errno> {
-        if !self.has_level(level) {
-            let is_unsupported = matches!(self.family, AF_UNIX | AF_INET);
-            return Err(if is_unsupported { Errno::EOPNOTSUPP } else { Errno::ENOPROTOOPT });
-        }
-
         let number = |number: c_int| Ok(number.as_bytes().to_vec());
         match (level, name) {
             (SOL_SOCKET, SO_TYPE) => number(self.kind),

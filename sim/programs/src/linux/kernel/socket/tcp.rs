@@ -1,11 +1,11 @@
-//! A TCP socket, on a stream of the harness.
+//! A TCP socket, on a stream of the harness. Within the node, each call has its effect on the peer before it returns.
 
 use std::{net::SocketAddr, rc::Rc, time::Duration};
 
 use harness::guest::{Keepalive, Stream, StreamOptions, StreamState};
 use libc::{
-    IPPROTO_TCP, SO_KEEPALIVE, SO_LINGER, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL,
-    TCP_SYNCNT, TCP_USER_TIMEOUT, c_int,
+    IPPROTO_TCP, SO_KEEPALIVE, SO_LINGER, SO_OOBINLINE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE,
+    TCP_KEEPINTVL, TCP_SYNCNT, TCP_USER_TIMEOUT, c_int,
 };
 use nix::errno::Errno;
 
@@ -42,7 +42,7 @@ struct Connection {
 impl Connection {
     fn new(stream: Stream, peer: SocketAddr) -> Self {
         Self {
-            owes_result: stream.state().is_connecting,
+            owes_result: false,
             stream,
             peer,
             has_stopped_reading: false,
@@ -56,7 +56,12 @@ impl Connection {
         state.has_failed && state.has_ended && !state.is_shut_down && !self.has_reported_error
     }
 
-    fn readiness(&self) -> Readiness {
+    /// Wakes the threads that may wait at the other end, if that is on this node.
+    fn wake_peer(&self, context: &mut Context<'_>) {
+        context.wakes_waiters |= self.stream.peer() == context.network.hosts().own();
+    }
+
+    fn readiness(&self, is_urgent_inline: bool) -> Readiness {
         let state = self.stream.state();
         let mut shutdown = Shutdown::empty();
         shutdown
@@ -67,8 +72,13 @@ impl Connection {
         let is_writable =
             shutdown.contains(Shutdown::WRITE) || !state.is_connecting && state.has_window;
         let changes = u64::from(!state.is_connecting) + u64::from(shutdown.bits());
+
+        // An urgent byte that a read would skip is not input.
+        let mark = (state.unread > 0).then(|| self.stream.bytes_before_mark()).flatten();
+        let skipped = usize::from(mark == Some(0) && !is_urgent_inline);
         readiness_after(shutdown, state.received + changes)
-            .with(EpollFlags::EPOLLIN, state.unread > 0)
+            .with(EpollFlags::EPOLLIN, state.unread > skipped)
+            .with(EpollFlags::EPOLLPRI, mark.is_some() && self.stream.read_urgent(true).is_some())
             .with(EpollFlags::EPOLLOUT, is_writable)
             .with(EpollFlags::EPOLLERR, state.has_error || self.has_broken_pipe(state))
     }
@@ -96,12 +106,13 @@ pub(super) struct Tcp {
     local: LocalAddress,
     link: Link,
     options: StreamOptions,
+    is_urgent_inline: bool,
 }
 
 impl Tcp {
     pub(super) fn new(family: c_int) -> Self {
         let local = LocalAddress::new(family, Protocol::Tcp);
-        Self { local, link: Link::None, options: StreamOptions::default() }
+        Self { local, link: Link::None, options: StreamOptions::default(), is_urgent_inline: false }
     }
 
     fn connection(&self) -> Option<&Connection> {
@@ -123,7 +134,9 @@ impl Tcp {
 
         let stream = context.network.connect_tcp(node, header);
         stream.configure(self.options);
-        self.link = Link::Connection(Connection::new(stream, header.target));
+        let connection = Connection { owes_result: true, ..Connection::new(stream, header.target) };
+        connection.wake_peer(context);
+        self.link = Link::Connection(connection);
         Ok(())
     }
 
@@ -153,6 +166,8 @@ impl Transport for Tcp {
         self.options.user_timeout = (!user_timeout.is_zero()).then_some(user_timeout);
         self.options.set_syn_retries(number(TCP_SYNCNT) as u8);
         self.options.resets_on_close = matches!(linger, Some(Linger { is_enabled: 1, seconds: 0 }));
+        self.is_urgent_inline = options.is_on(SOL_SOCKET, SO_OOBINLINE);
+        self.options.set_urgent_inline(self.is_urgent_inline);
 
         self.local.configure(options);
         if let Some(connection) = self.connection() {
@@ -220,10 +235,15 @@ impl Transport for Tcp {
         let Link::Listener(queue) = &self.link else { return Err(Errno::EINVAL) };
         let (stream, header) = queue.pop().ok_or(Errno::EAGAIN)?;
 
+        // The options of the accepted socket may widen the client's window.
+        let connection = Connection::new(stream, header.source);
+        connection.wake_peer(context);
+
         let accepted = Self {
             local: self.local.of_connection(context.network, header.target),
-            link: Link::Connection(Connection::new(stream, header.source)),
+            link: Link::Connection(connection),
             options: self.options,
+            is_urgent_inline: self.is_urgent_inline,
         };
         Ok((Box::new(accepted), self.local.present(header.source)))
     }
@@ -242,14 +262,24 @@ impl Transport for Tcp {
         Ok(())
     }
 
-    fn send(&mut self, _: &mut Context<'_>, bytes: Vec<u8>, _: &Envelope) -> Result<usize, Errno> {
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        bytes: Vec<u8>,
+        envelope: &Envelope,
+    ) -> Result<usize, Errno> {
         self.check_error()?;
-        self.connection().ok_or(Errno::EPIPE)?.stream.write(&bytes).map_err(errno_of)
+        let connection = self.connection().ok_or(Errno::EPIPE)?;
+
+        let write = if envelope.is_urgent { Stream::write_urgent } else { Stream::write };
+        let count = write(&connection.stream, &bytes).map_err(errno_of)?;
+        connection.wake_peer(context);
+        Ok(count)
     }
 
     fn receive(
         &mut self,
-        _: &mut Context<'_>,
+        context: &mut Context<'_>,
         limit: usize,
         peeks: bool,
     ) -> Result<Message, Errno> {
@@ -262,19 +292,49 @@ impl Transport for Tcp {
                 bytes => bytes?,
             };
         bytes.truncate(limit);
+
+        // A peek must wake no one, because two threads that wait for more bytes would wake each other forever.
+        if !peeks && !bytes.is_empty() {
+            connection.wake_peer(context);
+        }
         Ok(Message { bytes, ..Message::default() })
+    }
+
+    fn receive_urgent(&mut self, peeks: bool) -> Result<Message, Errno> {
+        if self.is_listening() {
+            return Err(Errno::ENOTCONN);
+        }
+        let connection =
+            self.connection().filter(|_| !self.is_urgent_inline).ok_or(Errno::EINVAL)?;
+        connection.stream.read_urgent(true).ok_or(Errno::EINVAL)?;
+
+        // A reset ends the connection before its last bytes.
+        let state = connection.stream.state();
+        if state.has_failed && !state.has_ended {
+            return Err(Errno::ENOTCONN);
+        }
+        Ok(Message {
+            bytes: Vec::from_iter(connection.stream.read_urgent(peeks)),
+            ..Message::default()
+        })
+    }
+
+    fn is_at_mark(&self) -> bool {
+        self.connection().is_some_and(|connection| connection.stream.bytes_before_mark() == Some(0))
     }
 
     fn readiness(&self) -> Readiness {
         match &self.link {
             Link::None => Readiness::NONE.with(EpollFlags::EPOLLOUT | EpollFlags::EPOLLHUP, true),
             Link::Listener(queue) => queue.readiness(),
-            Link::Connection(connection) => connection.readiness(),
+            Link::Connection(connection) => connection.readiness(self.is_urgent_inline),
         }
     }
 
     fn unread(&self) -> usize {
-        self.connection().map_or(0, |connection| connection.stream.state().unread)
+        let Some(Connection { stream, .. }) = self.connection() else { return 0 };
+        let before_mark = stream.bytes_before_mark().filter(|_| !self.is_urgent_inline);
+        before_mark.unwrap_or_else(|| stream.state().unread)
     }
 
     fn in_flight(&self) -> usize {

@@ -29,6 +29,8 @@ pub(crate) struct Envelope {
     pub(crate) control: Vec<ControlMessage>,
     /// Whether it has `MSG_MORE`.
     pub(crate) has_more: bool,
+    /// Whether its last byte is urgent.
+    pub(crate) is_urgent: bool,
 }
 
 /// Bytes of a stream, or an entire datagram.
@@ -92,6 +94,21 @@ pub(crate) trait Transport {
         limit: usize,
         peeks: bool,
     ) -> Result<Message, Errno>;
+
+    /// Takes the urgent byte of a stream.
+    fn receive_urgent(&mut self, _peeks: bool) -> Result<Message, Errno> {
+        Err(Errno::EINVAL)
+    }
+
+    /// Returns whether the next byte of its stream is the urgent one.
+    fn is_at_mark(&self) -> bool {
+        false
+    }
+
+    /// Takes the oldest of its queued errors.
+    fn receive_error(&mut self) -> Result<Message, Errno> {
+        Err(Errno::EAGAIN)
+    }
 
     fn readiness(&self) -> Readiness;
 

@@ -8,14 +8,16 @@ use std::{
 
 use harness::{NodeId, guest::IpHeader};
 use libc::{
-    IP_PKTINFO, IP_RECVTOS, IP_RECVTTL, IP_TOS, IP_TTL, IPPROTO_IP, IPPROTO_IPV6, IPV6_HOPLIMIT,
-    IPV6_PKTINFO, IPV6_RECVHOPLIMIT, IPV6_RECVPKTINFO, IPV6_RECVTCLASS, IPV6_TCLASS,
-    IPV6_UNICAST_HOPS, c_int,
+    IP_MTU_DISCOVER, IP_PKTINFO, IP_PMTUDISC_DO, IP_PMTUDISC_INTERFACE, IP_PMTUDISC_PROBE,
+    IP_RECVERR, IP_RECVTOS, IP_RECVTTL, IP_TOS, IP_TTL, IPPROTO_IP, IPPROTO_IPV6, IPV6_DONTFRAG,
+    IPV6_HOPLIMIT, IPV6_MTU_DISCOVER, IPV6_PKTINFO, IPV6_RECVERR, IPV6_RECVHOPLIMIT,
+    IPV6_RECVPKTINFO, IPV6_RECVTCLASS, IPV6_TCLASS, IPV6_UNICAST_HOPS, c_int,
 };
 use nix::errno::Errno;
 use zerocopy::IntoBytes as _;
 
 use super::{
+    error_queue::describe_refusal,
     internet::LocalAddress,
     options::Options,
     transport::{Envelope, Message, Name, Transport, readiness_after},
@@ -26,7 +28,7 @@ use crate::linux::{
         file::interface::Context,
         net::{
             datagrams::{Datagram, Inbox, Receiver},
-            interfaces::index_of,
+            interfaces::{MTU, index_of},
             ports::Protocol,
         },
         readiness::Readiness,
@@ -35,6 +37,11 @@ use crate::linux::{
 
 const MAX_IPV4_BYTES: usize = 65_507;
 const MAX_IPV6_BYTES: usize = 65_527;
+/// The size of the headers of IP and UDP together.
+const IPV4_HEADER_BYTES: usize = 28;
+const IPV6_HEADER_BYTES: usize = 48;
+/// The largest packet on the loopback interface of Linux.
+const LOOPBACK_MTU: usize = 65_536;
 
 pub(super) struct Udp {
     local: LocalAddress,
@@ -44,7 +51,6 @@ pub(super) struct Udp {
     /// The start of a datagram that was sent with `MSG_MORE`, and its node.
     unfinished: Option<(NodeId, Datagram)>,
     shutdown: Shutdown,
-    error: Option<Errno>,
 }
 
 /// Applies a control message to the header of an outgoing datagram.
@@ -100,7 +106,6 @@ impl Udp {
             options: Rc::default(),
             unfinished: None,
             shutdown: Shutdown::empty(),
-            error: None,
         }
     }
 
@@ -149,6 +154,28 @@ impl Udp {
         Ok((node, Datagram { header, bytes: Vec::new() }))
     }
 
+    /// Returns the length of the longest datagram that it can send to a target.
+    fn max_bytes(&self, target: SocketAddr, is_own: bool) -> usize {
+        // Both versions of IP number these modes alike.
+        let is_whole = |level, name| {
+            let mode = self.options.number(level, name);
+            matches!(mode, IP_PMTUDISC_DO | IP_PMTUDISC_PROBE | IP_PMTUDISC_INTERFACE)
+        };
+        let mtu = if is_own { LOOPBACK_MTU } else { MTU as usize };
+
+        if target.is_ipv4() && is_whole(IPPROTO_IP, IP_MTU_DISCOVER) {
+            MAX_IPV4_BYTES.min(mtu - IPV4_HEADER_BYTES)
+        } else if target.is_ipv4() {
+            MAX_IPV4_BYTES
+        } else if is_whole(IPPROTO_IPV6, IPV6_MTU_DISCOVER)
+            || self.options.is_on(IPPROTO_IPV6, IPV6_DONTFRAG)
+        {
+            mtu - IPV6_HEADER_BYTES
+        } else {
+            MAX_IPV6_BYTES
+        }
+    }
+
     /// Returns the control messages that its options request for a datagram.
     fn describe(&self, header: &IpHeader) -> Vec<ControlMessage> {
         let mut messages = Vec::new();
@@ -184,8 +211,18 @@ impl Udp {
 impl Transport for Udp {
     fn configure(&mut self, options: &Rc<Options>) {
         self.local.configure(options);
-        self.inbox.borrow_mut().capacity = options.receive_buffer() as usize;
         self.options = options.clone();
+
+        let mut inbox = self.inbox.borrow_mut();
+        let keeps_ipv4 = options.is_on(IPPROTO_IP, IP_RECVERR);
+        let keeps_ipv6 = options.is_on(IPPROTO_IPV6, IPV6_RECVERR);
+        if inbox.keeps_refused_ipv4 && !keeps_ipv4 || inbox.keeps_refused_ipv6 && !keeps_ipv6 {
+            inbox.drop_refused();
+        }
+
+        inbox.keeps_refused_ipv4 = keeps_ipv4;
+        inbox.keeps_refused_ipv6 = keeps_ipv6;
+        inbox.capacity = options.receive_buffer() as usize;
     }
 
     fn local_address(&self) -> Address {
@@ -198,7 +235,10 @@ impl Transport for Udp {
 
     fn bind(&mut self, context: &mut Context<'_>, name: &Name) -> Result<(), Errno> {
         self.local.bind(context, &name.address)?;
-        self.open(context).map(drop)
+        if self.local.is_bound() {
+            self.open(context)?;
+        }
+        Ok(())
     }
 
     fn connect(&mut self, context: &mut Context<'_>, name: &Name) -> Result<(), Errno> {
@@ -230,15 +270,25 @@ impl Transport for Udp {
         envelope: &Envelope,
     ) -> Result<usize, Errno> {
         let receiver = self.open(context)?;
+        if !self.local.is_ipv6() && bytes.len() > u16::MAX.into() {
+            return Err(Errno::EMSGSIZE);
+        }
+
         let (node, mut datagram) = match self.unfinished.take() {
             Some(unfinished) => unfinished,
             None => self.begin_datagram(context, envelope)?,
         };
         datagram.bytes.extend_from_slice(&bytes);
 
-        let target = datagram.header.target;
-        let max_bytes = if target.is_ipv4() { MAX_IPV4_BYTES } else { MAX_IPV6_BYTES };
-        if datagram.bytes.len() > max_bytes {
+        let is_own = node == context.network.hosts().own();
+        let wants_errors = self.options.is_on(IPPROTO_IP, IP_RECVERR)
+            || self.options.is_on(IPPROTO_IPV6, IPV6_RECVERR);
+        if datagram.bytes.len() > self.max_bytes(datagram.header.target, is_own) {
+            if wants_errors {
+                context
+                    .recorder
+                    .report("sets IP_RECVERR, but a datagram that is too long queues no error");
+            }
             return Err(Errno::EMSGSIZE);
         }
         self.check_error()?;
@@ -248,15 +298,13 @@ impl Transport for Udp {
 
         if envelope.has_more {
             self.unfinished = Some((node, datagram));
-        } else if node == context.network.hosts().own() {
-            // Only a connected socket learns that no one has the port, and only at its next call.
-            if !context.network.loop_back(datagram, context.recorder) && self.peer() == Some(target)
-            {
-                self.error = Some(Errno::ECONNREFUSED);
-                self.inbox.borrow_mut().edges += 1;
-            }
+        } else if is_own {
+            context.network.loop_back(datagram, context.recorder);
             context.wakes_waiters = true;
         } else {
+            if wants_errors {
+                context.recorder.report("sets IP_RECVERR, but other nodes send no ICMP errors");
+            }
             receiver.send(node, datagram);
         }
         Ok(bytes.len())
@@ -272,12 +320,17 @@ impl Transport for Udp {
         Ok(Message { bytes, sender, passed: Vec::new(), control: self.describe(&header) })
     }
 
+    fn receive_error(&mut self) -> Result<Message, Errno> {
+        let datagram = self.inbox.borrow_mut().pop_refused().ok_or(Errno::EAGAIN)?;
+        Ok(describe_refusal(&self.local, datagram))
+    }
+
     fn readiness(&self) -> Readiness {
         let inbox = self.inbox.borrow();
         readiness_after(self.shutdown, inbox.edges)
             .with(EpollFlags::EPOLLIN, inbox.first().is_some())
             .with(EpollFlags::EPOLLOUT | EpollFlags::EPOLLWRBAND, true)
-            .with(EpollFlags::EPOLLERR, self.error.is_some())
+            .with(EpollFlags::EPOLLERR, inbox.has_error())
     }
 
     fn unread(&self) -> usize {
@@ -285,6 +338,6 @@ impl Transport for Udp {
     }
 
     fn take_error(&mut self) -> Option<Errno> {
-        self.error.take()
+        std::mem::take(&mut self.inbox.borrow_mut().is_refused).then_some(Errno::ECONNREFUSED)
     }
 }

@@ -11,12 +11,12 @@ use nix::errno::Errno;
 
 use super::{
     locks::lock_range,
-    socket::{count_in_flight, describe_interface, list_interfaces},
+    socket::{count_in_flight, describe_interface, find_mark, list_interfaces, set_owner},
     splice::pipe_size,
     terminal::{End, is_terminal_request},
 };
 use crate::linux::{
-    abi::{EfdFlags, Fd, OFlag, UserPtr, Variadic},
+    abi::{EfdFlags, Fd, OFlag, SIOCATMARK, UserPtr, Variadic},
     kernel::{
         file::{eventfd::EventFd, pipe::Pipe, sdk_output::SdkOutput},
         routines::call::{OK, Outcome, value},
@@ -140,14 +140,7 @@ pub(crate) fn fcntl(kernel: &mut Kernel, fd: Fd, command: c_int, argument: Varia
         }
         F_GETPIPE_SZ => pipe_size(kernel, &description, None),
         F_SETPIPE_SZ => pipe_size(kernel, &description, Some(argument.get())),
-        F_SETOWN => {
-            if argument.get::<c_int>() != 0 {
-                kernel
-                    .recorder
-                    .report("sets the owner of a descriptor, which gets neither SIGIO nor SIGURG");
-            }
-            OK
-        }
+        F_SETOWN => set_owner(kernel, &description),
         _ => kernel.recorder.refuse(format_args!("the fcntl command {command}"), Errno::EINVAL),
     }
 }
@@ -189,6 +182,7 @@ pub(crate) fn ioctl(kernel: &mut Kernel, fd: Fd, request: u32, argument: Variadi
         TCGETS2 if is_sdk_file => kernel.store(argument.get(), &[0_u8; 44]),
         TIOCGWINSZ if is_sdk_file => kernel.store(argument.get(), &[0_u8; 8]),
         _ if is_terminal_request(request) => Err(Errno::ENOTTY),
+        SIOCATMARK => find_mark(kernel, &description, argument.get()),
         SIOCGIFCONF => list_interfaces(kernel, argument.get()),
         SIOCGIFNAME..=SIOCGIFINDEX => describe_interface(kernel, request, argument.get()),
         _ => kernel.recorder.refuse(format_args!("the ioctl request {request:#x}"), Errno::ENOTTY),

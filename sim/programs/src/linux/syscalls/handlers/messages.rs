@@ -9,7 +9,10 @@ use libc::{
 use nix::errno::Errno;
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::{io::write_stream, socket::load_target};
+use super::{
+    io::write_stream,
+    socket::{check_readable, load_target},
+};
 use crate::linux::{
     abi::{
         Address, Buffer, ControlBuffer, ControlMessage, EpollFlags, Fd, MessageHeader,
@@ -38,14 +41,20 @@ const MAX_MESSAGES: u32 = 1_024;
 enum Receipt {
     /// The call waits.
     Blocked(Reply),
-    /// The call's result, with the last message that it has copied.
-    Received { length: usize, message: Message, is_truncated: bool },
+    /// The call's result, with the last message that it has copied, and the flags that describe that.
+    Received { length: usize, message: Message, flags: MsgFlags },
 }
 
 impl Receipt {
     /// Ends a call with the bytes that it has already copied.
     fn ended(length: usize, message: Message) -> Self {
-        Self::Received { length, message, is_truncated: false }
+        Self::Received { length, message, flags: MsgFlags::empty() }
+    }
+
+    /// Ends a call whose message may be longer than its buffers.
+    fn cut(length: usize, message: Message, mut flags: MsgFlags, is_truncated: bool) -> Self {
+        flags.set(MsgFlags::MSG_TRUNC, is_truncated);
+        Self::Received { length, message, flags }
     }
 }
 
@@ -70,6 +79,17 @@ pub(crate) fn recvfrom(
     }
 }
 
+/// Reads the header of a call on a socket. An error of the descriptor comes first.
+fn load_header(
+    kernel: &mut Kernel,
+    fd: Fd,
+    header: UserPtr<MessageHeader>,
+) -> Result<MessageHeader, Errno> {
+    let description = kernel.description(fd)?;
+    Socket::of(&description)?;
+    kernel.load(header)
+}
+
 fn load_data(kernel: &mut Kernel, header: &MessageHeader) -> Result<Vec<Buffer>, Errno> {
     if header.buffer_count > libc::UIO_MAXIOV as usize {
         return Err(Errno::EMSGSIZE);
@@ -83,11 +103,11 @@ pub(crate) fn recvmsg(
     argument: UserPtr<MessageHeader>,
     flags: MsgFlags,
 ) -> Outcome {
-    let header = kernel.load(argument)?;
+    let header = load_header(kernel, fd, argument)?;
     let buffers = load_data(kernel, &header)?;
-    let (length, message, is_truncated) = match receive(kernel, fd, &buffers, flags)? {
+    let (length, message, mut returned) = match receive(kernel, fd, &buffers, flags)? {
         Receipt::Blocked(reply) => return Ok(reply),
-        Receipt::Received { length, message, is_truncated } => (length, message, is_truncated),
+        Receipt::Received { length, message, flags } => (length, message, flags),
     };
 
     let mut control =
@@ -101,8 +121,7 @@ pub(crate) fn recvmsg(
     kernel.store_sized(header.name.cast(), name_length, &sender_of(&message))?;
     kernel.store_array(header.control, &control.bytes)?;
 
-    let mut returned = flags & MsgFlags::MSG_CMSG_CLOEXEC;
-    returned.set(MsgFlags::MSG_TRUNC, is_truncated);
+    returned |= flags & MsgFlags::MSG_CMSG_CLOEXEC;
     returned.set(MsgFlags::MSG_CTRUNC, control.is_truncated);
     let result = MessageResult { control_length: control.bytes.len(), flags: returned.bits() };
     kernel.store(argument.at(offset_of!(MessageHeader, control_length)), &result)?;
@@ -174,8 +193,39 @@ pub(crate) fn recvmmsg(
     value(done)
 }
 
+/// Returns whether a TCP socket has reached its urgent byte or its end, at either of which a read stops.
+fn is_at_boundary(socket: &Socket) -> bool {
+    socket.transport.is_at_mark() || socket.has_input_ended() && socket.transport.unread() == 0
+}
+
 fn may_wait(description: &Description, flags: MsgFlags) -> bool {
     !description.flags().contains(OFlag::O_NONBLOCK) && !flags.contains(MsgFlags::MSG_DONTWAIT)
+}
+
+/// Takes a queued error or an urgent byte, if the flags ask for one and the protocol has such. Neither waits.
+fn receive_out_of_band(
+    kernel: &mut Kernel,
+    socket: &mut Socket,
+    buffers: &[Buffer],
+    flags: MsgFlags,
+) -> Result<Option<Receipt>, Errno> {
+    let protocol = socket.protocol();
+    let (kind, message) = if flags.contains(MsgFlags::MSG_ERRQUEUE) && protocol != 0 {
+        (MsgFlags::MSG_ERRQUEUE, socket.transport.receive_error()?)
+    } else if !flags.contains(MsgFlags::MSG_OOB) || protocol == IPPROTO_UDP {
+        return Ok(None);
+    } else if socket.kind() == SOCK_STREAM {
+        (MsgFlags::MSG_OOB, socket.transport.receive_urgent(flags.contains(MsgFlags::MSG_PEEK))?)
+    } else {
+        return Err(Errno::EOPNOTSUPP);
+    };
+
+    if protocol != IPPROTO_TCP || !flags.contains(MsgFlags::MSG_TRUNC) {
+        kernel.scatter(buffers, 0, &message.bytes)?;
+    }
+    let length = message.bytes.len().min(total_length(buffers));
+    let is_truncated = length < message.bytes.len();
+    Ok(Some(Receipt::cut(length, message, kind, is_truncated)))
 }
 
 fn receive(
@@ -189,12 +239,8 @@ fn receive(
     let is_stream = socket()?.kind() == SOCK_STREAM;
     let protocol = socket()?.protocol();
 
-    // No socket has urgent data or queued errors.
-    if flags.contains(MsgFlags::MSG_OOB) && protocol != IPPROTO_UDP {
-        return Err(if is_stream { Errno::EINVAL } else { Errno::EOPNOTSUPP });
-    }
-    if flags.contains(MsgFlags::MSG_ERRQUEUE) {
-        return Err(Errno::EAGAIN);
+    if let Some(receipt) = receive_out_of_band(kernel, &mut *socket()?, buffers, flags)? {
+        return Ok(receipt);
     }
 
     let capacity = total_length(buffers);
@@ -206,11 +252,7 @@ fn receive(
     loop {
         // The bytes that were copied count. TCP keeps its error for the next call, and a Unix socket drops it.
         let done = kernel.progress().transferred;
-        if done > 0
-            && protocol == IPPROTO_TCP
-            && socket()?.has_input_ended()
-            && socket()?.transport.unread() == 0
-        {
+        if done > 0 && protocol == IPPROTO_TCP && is_at_boundary(&*socket()?) {
             return Ok(Receipt::ended(done, last));
         }
 
@@ -244,6 +286,7 @@ fn receive(
             }
             if protocol == IPPROTO_TCP
                 && !socket()?.has_input_ended()
+                && !socket()?.has_event(EpollFlags::EPOLLPRI)
                 && let Ok(reply) = kernel.block(&description, Direction::Input, flags)
             {
                 return Ok(Receipt::Blocked(reply));
@@ -252,7 +295,7 @@ fn receive(
 
         // A datagram may be longer than the buffers. Its rest is lost, and `MSG_TRUNC` asks for its full length.
         let length = if flags.contains(MsgFlags::MSG_TRUNC) { total } else { total.min(capacity) };
-        return Ok(Receipt::Received { length, message, is_truncated: total > capacity });
+        return Ok(Receipt::cut(length, message, MsgFlags::empty(), total > capacity));
     }
 }
 
@@ -294,7 +337,7 @@ pub(crate) fn sendmsg(
     header: UserPtr<MessageHeader>,
     flags: MsgFlags,
 ) -> Outcome {
-    let header = kernel.load(header)?;
+    let header = load_header(kernel, fd, header)?;
     let buffers = load_data(kernel, &header)?;
     send(kernel, fd, &header, &buffers, flags)
 }
@@ -389,10 +432,11 @@ fn load_recipient(
     match kind {
         SOCK_DGRAM => load_target(kernel, family, header.name, header.name_length).map(Some),
         SOCK_STREAM if family == AF_UNIX => {
+            check_readable(kernel, header.name, header.name_length)?;
             let is_connected = Socket::of(description)?.transport.peer_address().is_some();
             Err(if is_connected { Errno::EISCONN } else { Errno::EOPNOTSUPP })
         }
-        _ => Ok(None),
+        _ => check_readable(kernel, header.name, header.name_length).and(Ok(None)),
     }
 }
 
@@ -406,8 +450,12 @@ fn send(
     let description = kernel.description(fd)?;
     let socket = || Socket::of(&description);
     let is_unix = socket()?.family() == AF_UNIX;
-    if flags.contains(MsgFlags::MSG_OOB) {
-        return kernel.recorder.refuse("urgent data (MSG_OOB)", Errno::EOPNOTSUPP);
+    let is_urgent = flags.contains(MsgFlags::MSG_OOB);
+    if is_urgent && socket()?.kind() != SOCK_STREAM {
+        return Err(Errno::EOPNOTSUPP);
+    }
+    if is_urgent && is_unix {
+        return kernel.recorder.refuse("urgent data (MSG_OOB) on a Unix socket", Errno::EOPNOTSUPP);
     }
     if flags.bits() & MSG_FASTOPEN != 0 {
         return kernel.recorder.refuse("TCP Fast Open (MSG_FASTOPEN)", Errno::EOPNOTSUPP);
@@ -420,7 +468,11 @@ fn send(
     envelope.to = load_recipient(kernel, &description, header)?;
     envelope.has_more = flags.bits() & MSG_MORE != 0;
 
+    let mut unsent = total_length(buffers) - kernel.progress().transferred;
     write_stream(kernel, &description, buffers, flags, |context, bytes| {
-        socket()?.transport.send(context, bytes, &std::mem::take(&mut envelope))
+        envelope.is_urgent = is_urgent && bytes.len() == unsent;
+        let count = socket()?.transport.send(context, bytes, &std::mem::take(&mut envelope))?;
+        unsent -= count;
+        Ok(count)
     })
 }

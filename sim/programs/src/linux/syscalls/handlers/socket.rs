@@ -12,7 +12,7 @@ use nix::errno::Errno;
 use crate::linux::{
     abi::{
         AccessFlags, Address, EpollFlags, Fd, InterfaceList, InterfaceQuery, InterfaceValue,
-        MsgFlags, OFlag, Shutdown, SocketType, UserPtr, is_socket_path,
+        Ipv6Endpoint, MsgFlags, OFlag, Shutdown, SocketType, UserPtr, is_socket_path,
     },
     kernel::{
         file::{description::Description, interface::Direction},
@@ -28,6 +28,7 @@ use crate::linux::{
 };
 
 const MAX_OPTION_BYTES: usize = 256;
+const MAX_ADDRESS_BYTES: usize = size_of::<libc::sockaddr_storage>();
 /// The value of `net.core.somaxconn`.
 const MAX_BACKLOG: u32 = 4_096;
 /// The highest type of socket that Linux knows.
@@ -118,6 +119,42 @@ fn locate(
     }
 }
 
+/// Reads an address for a socket of a family. One that is too short for that family is invalid, whatever its own family is.
+fn load_name(
+    kernel: &mut Kernel,
+    family: c_int,
+    address: UserPtr<Address>,
+    length: u32,
+) -> Result<Name, Errno> {
+    let min_bytes = match family {
+        AF_INET => size_of::<libc::sockaddr_in>(),
+        AF_INET6 => size_of::<Ipv6Endpoint>(),
+        _ => usize::MAX,
+    };
+    let has_valid_length = (min_bytes..=MAX_ADDRESS_BYTES).contains(&(length as usize));
+    let foreign = if has_valid_length { Errno::EAFNOSUPPORT } else { Errno::EINVAL };
+
+    match (family, kernel.load_address(address, length)) {
+        (_, Ok(address @ Address::Unspecified))
+        | (AF_INET | AF_INET6, Ok(address @ Address::Internet(_)))
+        | (AF_UNIX, Ok(address @ Address::Unix(_)))
+        | (AF_NETLINK, Ok(address @ Address::Netlink(_))) => Ok(Name { address, inode: None }),
+        _ => check_readable(kernel, address, length).and(Err(foreign)),
+    }
+}
+
+/// Checks that an address can be copied, as Linux does before it looks at the socket.
+pub(super) fn check_readable(
+    kernel: &mut Kernel,
+    address: UserPtr<Address>,
+    length: u32,
+) -> Result<(), Errno> {
+    if length as usize > MAX_ADDRESS_BYTES {
+        return Err(Errno::EINVAL);
+    }
+    kernel.load_array(address.cast::<u8>(), length as usize).map(drop)
+}
+
 /// Reads the address to which a socket of a family connects or sends.
 pub(super) fn load_target(
     kernel: &mut Kernel,
@@ -125,7 +162,7 @@ pub(super) fn load_target(
     address: UserPtr<Address>,
     length: u32,
 ) -> Result<Name, Errno> {
-    let mut name = Name { address: kernel.load_address(address, length)?, inode: None };
+    let mut name = load_name(kernel, family, address, length)?;
     if let Some(location) = locate(kernel, family, &name.address, LastLink::Follow)? {
         let status = kernel.status_at(&location)?;
         if status.kind() != S_IFSOCK {
@@ -148,7 +185,7 @@ pub(crate) fn bind(kernel: &mut Kernel, fd: Fd, address: UserPtr<Address>, lengt
     let description = kernel.description(fd)?;
     let socket = || Socket::of(&description);
     let family = socket()?.family();
-    let mut name = Name { address: kernel.load_address(address, length)?, inode: None };
+    let mut name = load_name(kernel, family, address, length)?;
 
     if let Some(location) = locate(kernel, family, &name.address, LastLink::Keep)? {
         if kernel.status_at(&location).is_ok() {
@@ -180,20 +217,53 @@ pub(crate) fn connect(
     length: u32,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let family = Socket::of(&description)?.family();
-    let name = load_target(kernel, family, address, length)?;
+    let socket = || Socket::of(&description);
+    let family = socket().map(|socket| socket.family());
+    let name = match family.and_then(|family| load_target(kernel, family, address, length)) {
+        Ok(name) => name,
+        Err(error) => return refuse_target(kernel, &description, address, length, error),
+    };
+
+    // A handshake within the node is over at once, so a call that may wait has no need to.
+    let mut attempt = || kernel.with_context(|context| socket()?.transport.connect(context, &name));
+    let mut connected = attempt();
+    let has_begun = connected == Err(Errno::EINPROGRESS);
+    if has_begun && !description.flags().contains(OFlag::O_NONBLOCK) {
+        connected = attempt();
+    }
 
     // A later attempt finds the handshake that the first has begun.
-    let connected =
-        kernel.with_context(|context| Socket::of(&description)?.transport.connect(context, &name));
     let unfinished = match connected {
-        Err(Errno::EALREADY) if kernel.progress().parked.is_some() => Errno::EINPROGRESS,
+        Err(Errno::EALREADY) if has_begun || kernel.progress().parked.is_some() => {
+            Errno::EINPROGRESS
+        }
         Err(error @ (Errno::EINPROGRESS | Errno::EALREADY | Errno::EAGAIN)) => error,
         result => return result.and(OK),
     };
 
     // A call that cannot wait, or times out, leaves the handshake in progress.
     kernel.block(&description, Direction::Output, MsgFlags::empty()).map_err(|_| unfinished)
+}
+
+/// Fails a `connect` whose target has this error, unless Linux finds another first.
+fn refuse_target(
+    kernel: &mut Kernel,
+    description: &Description,
+    address: UserPtr<Address>,
+    length: u32,
+    error: Errno,
+) -> Outcome {
+    check_readable(kernel, address, length)?;
+
+    // TCP looks at its own state before it looks at more than the family.
+    let socket = Socket::of(description)?;
+    let is_taken = socket.transport.is_listening() || socket.transport.peer_address().is_some();
+    let has_family = length as usize >= size_of::<libc::sa_family_t>();
+    Err(if socket.protocol() == IPPROTO_TCP && is_taken && has_family {
+        Errno::EISCONN
+    } else {
+        error
+    })
 }
 
 pub(crate) fn accept(
@@ -218,8 +288,8 @@ pub(crate) fn accept4(
         return Err(Errno::EINVAL);
     }
 
-    // Without a free descriptor, the connection must stay in its queue.
-    if listener()?.has_event(EpollFlags::EPOLLIN) {
+    // Linux takes a descriptor before it looks at the socket. Without one, a connection must stay in its queue.
+    if kernel.progress().parked.is_none() || listener()?.has_event(EpollFlags::EPOLLIN) {
         let free = kernel.attach(description.clone(), false, Fd(0))?;
         kernel.threads.process().descriptors.remove(free)?;
     }
@@ -290,9 +360,13 @@ pub(crate) fn getsockopt(
     length: UserPtr<c_int>,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    let mut bytes = Socket::of(&description)?.option(level, name, &mut kernel.recorder)?;
+    let mut socket = Socket::of(&description)?;
+    socket.check_readable_level(level)?;
 
-    bytes.truncate(kernel.load_capacity(length)?);
+    // A bad length must not cost the socket its pending error.
+    let capacity = kernel.load_capacity(length)?;
+    let mut bytes = socket.option(level, name, &mut kernel.recorder)?;
+    bytes.truncate(capacity);
     store_required(kernel, result, length, &bytes)
 }
 
@@ -307,12 +381,13 @@ pub(crate) fn setsockopt(
     let description = kernel.description(fd)?;
     let mut socket = Socket::of(&description)?;
     let length = usize::try_from(length).map_err(|_| Errno::EINVAL)?;
+    socket.check_setting(level, name, length)?;
 
     let bytes = kernel.load_array(setting, length.min(MAX_OPTION_BYTES))?;
     socket.set_option(level, name, &bytes, &mut kernel.recorder)?;
 
-    // A larger buffer lets a writer go on.
-    if name == libc::SO_SNDBUF {
+    // A larger buffer lets a writer go on, and an inline byte a reader.
+    if matches!(name, libc::SO_SNDBUF | libc::SO_RCVBUF | libc::SO_OOBINLINE) {
         kernel.threads.notify();
     }
     OK
@@ -326,6 +401,27 @@ pub(super) fn count_in_flight(
 ) -> Outcome {
     let count = Socket::of(description).map_err(|_| Errno::ENOTTY)?.transport.in_flight();
     kernel.store(result, &(count as c_int))
+}
+
+/// Handles `SIOCATMARK`.
+pub(super) fn find_mark(
+    kernel: &mut Kernel,
+    description: &Description,
+    result: UserPtr<c_int>,
+) -> Outcome {
+    let socket = Socket::of(description).map_err(|_| Errno::ENOTTY)?;
+    if socket.protocol() != IPPROTO_TCP && socket.family() != AF_UNIX {
+        return Err(Errno::ENOTTY);
+    }
+    kernel.store(result, &c_int::from(socket.transport.is_at_mark()))
+}
+
+/// Handles `F_SETOWN`. Without `O_ASYNC`, which is reported by itself, only the owner of a TCP socket would get a signal.
+pub(super) fn set_owner(kernel: &mut Kernel, description: &Description) -> Outcome {
+    if Socket::of(description).is_ok_and(|socket| socket.protocol() == IPPROTO_TCP) {
+        kernel.recorder.report("was refused SIGURG for its sockets");
+    }
+    OK
 }
 
 /// Handles `SIOCGIFCONF`. Without a buffer, it only returns the length that it needs.
