@@ -62,6 +62,11 @@ impl Network {
         self.0.lock().next_client_port()
     }
 
+    /// Returns the number of segments that have arrived within the calls that sent them. Each may have changed another stream.
+    pub fn immediate_segments(&self) -> u64 {
+        self.0.lock().immediate_segments
+    }
+
     /// Returns the time since the run began, which goes on across restarts.
     pub fn elapsed(&self) -> Duration {
         let table = self.0.lock();

@@ -17,6 +17,7 @@ const INSTALL_WS: &str = r#"
     npm install --silent --ignore-scripts mocha@8.4.0"#;
 
 /// Unpacks a release of a crate, as a workspace of its own. As for a dependency, no lint of a later compiler fails its build.
+/// Its lock file applies, unless the registry lacks one of those releases.
 fn from_crate(name: &str, version: &str) -> Option<Project> {
     let script = format!(
         r#"mkdir src
@@ -29,7 +30,7 @@ fn from_crate(name: &str, version: &str) -> Option<Project> {
         printf '\n[workspace]\n[profile.dev]\ndebug = false\n' >> Cargo.toml
         mkdir .cargo
         echo 'build.rustflags = ["--cap-lints=allow"]' > .cargo/config.toml
-        cargo fetch --quiet"#
+        cargo fetch --quiet || cargo update --quiet"#
     );
     Project::install(name, &["cargo"], &script)
 }
@@ -91,9 +92,10 @@ fn ws_passes() {
 #[test]
 #[ignore = "builds the tests of mio; run by `cargo verify --long`"]
 fn mio_passes() {
-    // The packages of later releases have no tests. Multicast is refused and reported, and the battery sends a
-    // million messages.
-    let command = "cargo test --test test -- --skip multicast --skip test_battery";
+    // The packages of later releases have no tests. Multicast is refused and reported, and the other two
+    // modules are stress tests that take minutes.
+    let command =
+        "cargo test --test test -- --skip multicast --skip test_battery --skip test_custom_evented";
     assert_healthy(from_crate("mio", "0.6.19"), command);
 }
 

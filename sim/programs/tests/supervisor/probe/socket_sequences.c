@@ -130,6 +130,9 @@ static void net_bind(int fd, int number) {
 }
 
 static void net_connect(int fd, int number) {
+    // Which of two connected sockets with the same addresses gets a datagram depends on the kernel's version.
+    if (net.subject == NET_UDP && net.reuses_ports) return;
+
     // A TCP socket with the server's port could connect to itself.
     struct sockaddr_in own;
     socklen_t length = sizeof own;

@@ -30,6 +30,7 @@ impl SocketTable {
         self.transmit_end(key, &mut segments);
         while let Some(segment) = segments.pop_front() {
             count_segment(&segment);
+            self.immediate_segments += 1;
             if let Some(captured) = &mut self.captured {
                 captured.push(segment.clone());
             }

@@ -140,6 +140,8 @@ pub(crate) struct SocketTable {
     closed: BTreeSet<StreamKey>,
     /// Responses to segments that belong to no connection.
     responses: Vec<(NodeId, Segment)>,
+    /// The number of all segments that were delivered at once.
+    pub(crate) immediate_segments: u64,
     /// The segments of this step that were delivered at once, if a capture needs them.
     pub(crate) captured: Option<Vec<Segment>>,
 }
@@ -176,6 +178,7 @@ impl Sockets {
             listeners: BTreeMap::new(),
             closed: BTreeSet::new(),
             responses: Vec::new(),
+            immediate_segments: 0,
             captured: None,
         };
 

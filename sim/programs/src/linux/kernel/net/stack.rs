@@ -91,6 +91,11 @@ impl NetworkStack {
         self.network.next_client_port()
     }
 
+    /// Returns a count that grows whenever a call on a TCP socket reaches another of this node.
+    pub(crate) fn immediate_segments(&self) -> u64 {
+        self.network.immediate_segments()
+    }
+
     pub(crate) fn connect_tcp(&mut self, node: NodeId, header: IpHeader) -> Stream {
         let target = header.target;
         let port = self.tcp.get(&target.port()).and_then(Weak::upgrade);

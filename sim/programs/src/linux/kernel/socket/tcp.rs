@@ -284,6 +284,7 @@ impl Transport for Tcp {
         peeks: bool,
     ) -> Result<Message, Errno> {
         let connection = self.connection().ok_or(Errno::ENOTCONN)?;
+        let earlier_segments = context.network.immediate_segments();
 
         // A call without a buffer still waits for a byte.
         let mut bytes =
@@ -293,10 +294,8 @@ impl Transport for Tcp {
             };
         bytes.truncate(limit);
 
-        // A peek must wake no one, because two threads that wait for more bytes would wake each other forever.
-        if !peeks && !bytes.is_empty() {
-            connection.wake_peer(context);
-        }
+        // Few reads announce free space, and a writer that wakes in vain copies its bytes again.
+        context.wakes_waiters |= context.network.immediate_segments() > earlier_segments;
         Ok(Message { bytes, ..Message::default() })
     }
 
