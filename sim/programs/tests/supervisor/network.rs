@@ -150,7 +150,13 @@ fn keepalive_and_user_timeout_are_those_of_the_program() {
 /// Records some random sequences on the real kernel. Under the supervisor, the probe compares each result with that record.
 fn compare_sequences(seeds: Range<u32>) {
     let seeds = format!("{seeds:?}");
-    let Some(expected) = run_isolated("socket_sequences", &[("SEEDS", &seeds)]) else { return };
+    let record = || run_isolated("socket_sequences", &[("SEEDS", &seeds)]);
+    let Some(mut expected) = record() else { return };
+
+    // On a busy machine a real close is late, although rarely. If two records differ, a third takes their place.
+    if record().as_ref() != Some(&expected) {
+        expected = record().expect("the namespace is still allowed");
+    }
 
     let program = probe("socket_sequences").env("SEEDS", seeds).file("expected", expected);
     assert_eq!(Test::of(program.ready_within(Duration::from_secs(60))).repeats(), [""; 0]);
