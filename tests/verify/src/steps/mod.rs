@@ -296,6 +296,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("stacks", "servers", "stacks::").reading(paths(PAGES)),
         ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
         ignored("cpython", "programs", "cpython::"),
+        ignored("suites", "programs", "suites::"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),
