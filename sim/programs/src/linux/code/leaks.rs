@@ -18,7 +18,10 @@ use object::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{elf::Elf, points::Code};
+use super::{
+    elf::Elf,
+    points::{Code, opcode_address},
+};
 
 /// The byte that precedes each of their opcodes.
 const ESCAPE: u8 = 0x0f;
@@ -110,15 +113,6 @@ impl Leaks {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         postcard::from_bytes(bytes).ok()
-    }
-}
-
-/// Returns the address of an instruction's opcode, if it is a leak.
-pub(super) fn opcode_address(instruction: &Instruction) -> Option<u64> {
-    match instruction.mnemonic() {
-        Mnemonic::Cpuid => Some(instruction.next_ip() - 1),
-        Mnemonic::Rdrand | Mnemonic::Rdseed => Some(instruction.next_ip() - 2),
-        _ => None,
     }
 }
 

@@ -20,7 +20,6 @@ use super::{
     elf::{Elf, displacement, first_variable, text_segment},
     functions::{UnwindTable, containing},
     go::GoTable,
-    leaks::opcode_address,
     runtime::{is_go_runtime, standard_library},
 };
 
@@ -424,6 +423,15 @@ pub(crate) fn is_steppable(code: &[u8]) -> bool {
             instruction.mnemonic(),
             Cpuid | Int | Int3 | Popfq | Pushfq | Rdtsc | Rdtscp | Syscall
         ))
+}
+
+/// Returns the address of an instruction's opcode, if it is CPUID, RDRAND or RDSEED.
+pub(super) fn opcode_address(instruction: &Instruction) -> Option<u64> {
+    match instruction.mnemonic() {
+        Mnemonic::Cpuid => Some(instruction.next_ip() - 1),
+        Mnemonic::Rdrand | Mnemonic::Rdseed => Some(instruction.next_ip() - 2),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ const MAX_RETURNS: usize = 16;
 
 /// Returns the frames of a thread, from the innermost. Its program has the path `executable` in the simulation.
 pub(super) fn backtrace(real: &Processes, thread: &LiveThread, executable: &str) -> Vec<Frame> {
-    let mappings = code_mappings(real, thread.leader, executable);
+    let mappings = code_mappings(&real.memories, thread.leader, executable);
     let read = |address| thread.thread.read_value(address).ok();
     let mut cache = real.symbols.borrow_mut();
 

@@ -12,8 +12,8 @@ use zerocopy::IntoBytes as _;
 use super::{
     breakpoints::{INT3, Patch, apply_all},
     code_map::{CodeMapping, code_mappings},
-    processes::Processes,
     ptrace::{REGION_END, RealThread, SCRATCH_END},
+    shared_memory::Memories,
 };
 use crate::linux::{abi::PAGE_BYTES, code::EvalLoop};
 
@@ -46,12 +46,12 @@ fn trampoline(target: u64) -> Vec<u8> {
 }
 
 /// Starts the count in a process that has CPython. A process with one thread is spared its cost, so this comes with each new thread.
-pub(super) fn count_bytecodes(real: &Processes, process: RealThread) {
+pub(super) fn count_bytecodes(memories: &Memories, process: RealThread) {
     if process.read_value(IS_SEARCHED) != Ok(0_u8) || process.write(IS_SEARCHED, &[1]).is_err() {
         return;
     }
 
-    let mappings = code_mappings(real, process, "");
+    let mappings = code_mappings(memories, process, "");
     let Some((table, targets)) = mappings.iter().find_map(|mapping| find_table(process, mapping))
     else {
         return;

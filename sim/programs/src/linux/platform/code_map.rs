@@ -4,8 +4,8 @@ use std::{fs, ops::Range, os::unix::fs::MetadataExt as _, sync::Arc};
 
 use super::{
     analyses::{Analyses, read_code_file},
-    processes::Processes,
     ptrace::{REGION, RealThread},
+    shared_memory::Memories,
 };
 use crate::{
     host::cache::EntryKind,
@@ -80,7 +80,7 @@ fn module_name(path: &str) -> String {
 
 /// Lists the code of a process, whose program has this path in the simulation. Ours, and that of deleted files, is left out.
 pub(super) fn code_mappings(
-    real: &Processes,
+    memories: &Memories,
     process: RealThread,
     executable: &str,
 ) -> Vec<CodeMapping> {
@@ -90,7 +90,7 @@ pub(super) fn code_mappings(
             return Some(CodeFile { name: module_name(executable), path: link });
         }
         let memory =
-            real.memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
+            memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
         Some(CodeFile { name: OWN_LIBRARY.into(), path: memory.path() })
     })
 }
@@ -127,13 +127,13 @@ pub(super) fn code_mappings_with(
 }
 
 pub(super) fn read_code_map(
-    real: &Processes,
+    memories: &Memories,
     process: RealThread,
     executable: &str,
     has_runtime: bool,
 ) -> CodeMap {
     let mut map = CodeMap::default();
-    for mapping in code_mappings(real, process, executable) {
+    for mapping in code_mappings(memories, process, executable) {
         let Some(file) = &mapping.file else {
             map.generated.push(mapping.addresses);
             continue;

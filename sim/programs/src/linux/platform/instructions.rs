@@ -5,10 +5,14 @@ use std::ops::RangeInclusive;
 
 use super::{
     cpuid::cpuid,
-    leak_patches::{PATCHED_CPUID, PATCHED_RANDOM},
-    ptrace::{RealThread, Registers},
+    ptrace::{ARITHMETIC_FLAGS, RealThread, Registers},
     spin::next_code,
 };
+
+/// The opcode of CLTS, which replaces that of CPUID.
+pub(super) const PATCHED_CPUID: u8 = 0x06;
+/// The opcode of INVD, which replaces that of RDRAND and RDSEED.
+pub(super) const PATCHED_RANDOM: u8 = 0x08;
 
 const OPERAND_SIZE_PREFIX: u8 = 0x66;
 /// The prefixes of segments, address sizes and repetitions, which mean nothing here. An assembler may add some as padding.
@@ -18,7 +22,6 @@ const REX: RangeInclusive<u8> = 0x40..=0x4f;
 const REX_WIDE: u8 = 0b1000;
 const REX_UPPER: u8 = 0b0001;
 const CARRY_FLAG: u64 = 1;
-pub(super) const ARITHMETIC_FLAGS: u64 = 0x8d5;
 
 pub(super) enum Emulated {
     Counter,

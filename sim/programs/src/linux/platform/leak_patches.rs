@@ -20,6 +20,7 @@ use super::{
     analyses::Analyses,
     breakpoints::{Patch, apply_all},
     code_map::{CodeFile, code_mappings_with},
+    instructions::{PATCHED_CPUID, PATCHED_RANDOM},
     launch::LOADER_DESCRIPTOR,
     ptrace::{RealThread, Registers},
 };
@@ -30,11 +31,6 @@ use crate::{
         code::{Leak, LeakKind, Leaks},
     },
 };
-
-/// The opcode of CLTS, which replaces that of CPUID.
-pub(super) const PATCHED_CPUID: u8 = 0x06;
-/// The opcode of INVD, which replaces that of RDRAND and RDSEED.
-pub(super) const PATCHED_RANDOM: u8 = 0x08;
 
 const ARCH_SET_CPUID: u64 = 0x1012;
 

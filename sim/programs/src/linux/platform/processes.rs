@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::SharedMemory};
+use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::Memories};
 use crate::linux::code::Symbols;
 
 /// The number of a thread or a memory, in the order of their creation.
@@ -15,7 +15,7 @@ pub(super) type Handle = u32;
 #[derive(Default)]
 pub(super) struct Processes {
     pub(super) threads: BTreeMap<Handle, LiveThread>,
-    pub(super) memories: BTreeMap<Handle, SharedMemory>,
+    pub(super) memories: Memories,
     /// The leaders of the processes that use the address space of another, as after a vfork.
     pub(super) borrowers: BTreeSet<RealThread>,
     /// The symbols that reports have needed, by the names of their modules and the starts of their mappings.

@@ -51,6 +51,8 @@ pub(super) const STUB_CODE: [u8; 12] =
     [0x0f, 0x05, 0x48, 0x89, 0xc3, 0xb8, 39, 0, 0, 0, 0x0f, 0x05];
 /// The number of a call that the kernel skips.
 pub(super) const NO_CALL: u64 = u64::MAX;
+/// The flags that arithmetic sets: carry, parity, adjust, zero, sign and overflow.
+pub(super) const ARITHMETIC_FLAGS: u64 = 0x8d5;
 
 /// The signal of the timer that finds spins, which the program never sees.
 pub(super) const TICK: Signal = Signal::SIGVTALRM;

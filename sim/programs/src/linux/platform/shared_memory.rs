@@ -1,6 +1,7 @@
 //! Real memory that the supervisor shares with the processes that map it.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io,
     ops::Range,
@@ -20,6 +21,9 @@ use rustix::{
 const BLOCK_BYTES: u64 = 512;
 
 pub(crate) struct SharedMemory(Arc<File>);
+
+/// The memories of a node, by their handles.
+pub(super) type Memories = BTreeMap<u32, SharedMemory>;
 
 /// The means to measure a memory from another thread. It does not keep that alive.
 pub(super) struct MemoryGauge(Weak<File>);

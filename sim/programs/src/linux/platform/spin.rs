@@ -18,8 +18,7 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     breakpoints::{MAX_INSTRUCTION_BYTES, breakpoint_kind},
-    instructions::ARITHMETIC_FLAGS,
-    ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK},
+    ptrace::{ARITHMETIC_FLAGS, NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK},
 };
 use crate::linux::{
     abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval},

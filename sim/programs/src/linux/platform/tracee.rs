@@ -144,7 +144,7 @@ impl Tracee {
             |real, &(parent, handle, flags, stack, storage)| {
                 let child = real.thread(parent).spawn(flags, stack, storage)?;
                 if flags.contains(CloneFlags::THREAD) {
-                    count_bytecodes(real, child.leader);
+                    count_bytecodes(&real.memories, child.leader);
                 } else if flags.contains(CloneFlags::VM) {
                     real.borrowers.insert(child.leader);
                 }
@@ -228,7 +228,7 @@ impl Tracee {
         self.session.ask(
             (self.handle, executable.to_owned(), has_runtime),
             |real, (handle, executable, has_runtime)| {
-                read_code_map(real, real.threads[handle].leader, executable, *has_runtime)
+                read_code_map(&real.memories, real.threads[handle].leader, executable, *has_runtime)
             },
         )
     }
@@ -255,7 +255,7 @@ impl Tracee {
     /// Runs up to `steps` instructions, but none of a file.
     pub(crate) fn step_in_generated_code(&mut self, steps: u64) {
         self.call = self.session.ask((self.handle, steps), |real, &(handle, steps)| {
-            let mappings = code_mappings(real, real.threads[&handle].leader, "");
+            let mappings = code_mappings(&real.memories, real.threads[&handle].leader, "");
             let generated = mappings.into_iter().filter(|mapping| mapping.file.is_none());
             let ranges: Vec<_> = generated.map(|mapping| mapping.addresses).collect();
 

@@ -11,7 +11,6 @@ use std::{
     time::Duration,
 };
 
-use self::urgent::Marks;
 use super::{
     header::OptionalHeader,
     options::{BUFFER_BYTES, StreamOptions},
@@ -80,6 +79,17 @@ enum WriteState {
     /// A reset has yet to be sent, after the bytes that were written.
     Aborting,
     Aborted,
+}
+
+/// The offsets of the [marks of urgent data](urgent) in both directions.
+#[derive(Default)]
+struct Marks {
+    sent: Option<u64>,
+    /// A mark whose segment follows a gap.
+    announced: Option<u64>,
+    /// The mark that has arrived, until a read passes it.
+    arrived: Option<u64>,
+    is_taken: bool,
 }
 
 /// One end of a stream.

@@ -6,17 +6,6 @@
 use super::Connection;
 use crate::platform::tcp::packet::{Ack, Body, Bytes};
 
-/// The offsets of the marks in both directions.
-#[derive(Default)]
-pub(super) struct Marks {
-    sent: Option<u64>,
-    /// A mark whose segment follows a gap.
-    announced: Option<u64>,
-    /// The mark that has arrived, until a read passes it.
-    arrived: Option<u64>,
-    is_taken: bool,
-}
-
 impl Connection {
     /// Makes the last byte that was written the mark. Its segment must not have been sent.
     pub(crate) fn mark_last_byte(&mut self) {
