@@ -83,15 +83,14 @@ impl Project {
         Output::of(&mut command)
     }
 
-    /// Asserts that a command passes twice with the same hashes, and returns the output of the first run.
+    /// Asserts that a command passes twice with the same hashes.
     #[track_caller]
-    fn assert_passes_and_repeats(&self, words: &[&str]) -> Output {
+    fn assert_passes_and_repeats(&self, words: &[&str]) {
         let first = self.run(words).exits_with(0);
         let second = self.run(words).exits_with(0);
 
         assert!(!hashes(&first).is_empty(), "no hash in: {}", first.stderr);
         assert_eq!(hashes(&first), hashes(&second));
-        first
     }
 }
 

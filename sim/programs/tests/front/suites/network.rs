@@ -39,8 +39,7 @@ fn from_crate(name: &str, version: &str) -> Option<Project> {
 #[track_caller]
 fn assert_healthy(project: Option<Project>, command: &str) {
     let Some(project) = project else { return };
-    let output = project.assert_passes_and_repeats(&Vec::from_iter(command.split_whitespace()));
-    println!("{}{}", output.stdout, output.stderr);
+    project.assert_passes_and_repeats(&Vec::from_iter(command.split_whitespace()));
 }
 
 #[test]
