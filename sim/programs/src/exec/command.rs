@@ -310,8 +310,7 @@ impl Command {
         let executable = Executable::find(&on_host)?.path;
 
         let aliases = Aliases::around(self.directory.as_deref().unwrap_or(".".as_ref()));
-        let cargo = self.path_variables.get("CARGO").map(Path::new);
-        let aliases = aliases.with_outputs_of(executable.as_ref()).with_toolchain_of(cargo);
+        let aliases = aliases.with_outputs_of(executable.as_ref()).with_rust(&self.path_variables);
         job.recipe.aliases = Arc::new(aliases);
         for (name, paths) in &self.path_variables {
             let value = literal(&job.recipe.aliases.shown_list(paths));

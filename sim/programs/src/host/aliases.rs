@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | `/sim-host/project` | The project that holds the test |
 //! | `/sim-host/build-output` | Cargo's `target`, if that is outside the project |
-//! | `/sim-host/toolchain` | The Rust toolchain that has built a test program |
+//! | `/sim-host/toolchain` | The Rust toolchain that has built a test program, or that rustup chooses |
+//! | `/sim-host/cargo-home`, `/sim-host/rustup-home` | The homes of cargo and rustup, for a command of Rust |
 //! | `/sim-host/test-programs` | The test programs that the cache keeps |
 //! | `/sim-host/user-home` | The user's home directory |
 //!
@@ -12,6 +13,7 @@
 //! name in `/sim-host` is a link to the project's neighbor of that name, which a relative path may mean.
 
 use std::{
+    collections::BTreeMap,
     env,
     path::{Path, PathBuf},
 };
@@ -26,6 +28,8 @@ pub(crate) const ALIAS_DIRECTORY: &str = "/sim-host";
 pub(crate) const PROJECT: &str = "/sim-host/project";
 const BUILD_OUTPUT: &str = "/sim-host/build-output";
 const TOOLCHAIN: &str = "/sim-host/toolchain";
+const CARGO_HOME: &str = "/sim-host/cargo-home";
+const RUSTUP_HOME: &str = "/sim-host/rustup-home";
 const TEST_PROGRAMS: &str = "/sim-host/test-programs";
 const USER_HOME: &str = "/sim-host/user-home";
 
@@ -83,10 +87,21 @@ impl Aliases {
         self
     }
 
-    /// Adds the toolchain whose `bin` has an executable of cargo.
-    pub(crate) fn with_toolchain_of(mut self, cargo: Option<&Path>) -> Self {
-        if let Some(toolchain) = cargo.and_then(|cargo| cargo.ancestors().nth(2)) {
+    /// Adds the directories of the installation of Rust that some variables name.
+    pub(crate) fn with_rust(mut self, variables: &BTreeMap<String, String>) -> Self {
+        let path_of = |name: &str| variables.get(name).map(Path::new);
+        let of_cargo = path_of("CARGO").and_then(|cargo| cargo.ancestors().nth(2));
+        if let Some(toolchain) = of_cargo.or(path_of("RUSTUP_TOOLCHAIN")) {
             self.add(TOOLCHAIN, toolchain);
+        }
+
+        // A home within the project already has a fixed path, at which the command may change it.
+        for (shown, name) in [(CARGO_HOME, "CARGO_HOME"), (RUSTUP_HOME, "RUSTUP_HOME")] {
+            if let Some(home) = path_of(name)
+                && self.project().is_none_or(|project| !home.starts_with(project))
+            {
+                self.add(shown, home);
+            }
         }
         self
     }

@@ -231,7 +231,7 @@ pub(crate) fn open_standard_streams(
         kernel.install(Device::Log, OFlag::O_WRONLY)?;
         ClientPipes { input: Some(input), output: None }
     } else {
-        kernel.install(Device::Null, OFlag::O_RDONLY)?;
+        kernel.install_as(Device::Null, "/dev/null".into(), OFlag::O_RDONLY)?;
         kernel.install(Device::Log, OFlag::O_WRONLY)?;
         ClientPipes::default()
     };

@@ -131,6 +131,40 @@ fn cargo_builds_once_and_its_race_repeats() {
 }
 
 #[test]
+fn only_commands_of_rust_get_its_installation() {
+    const TEST: &str = r#"#[test]
+fn starts_the_compiler() {
+    assert!(std::process::Command::new("rustc").arg("-V").status().unwrap().success());
+    for name in ["CARGO_HOME", "RUSTUP_HOME", "RUSTUP_TOOLCHAIN"] {
+        print!("{} ", std::env::var(name).unwrap());
+    }
+}
+"#;
+
+    if !can_run(&["cargo", "rustup", "env"]) {
+        return;
+    }
+    let manifest = "[workspace]\n[package]\nname = 'tools'\nedition = '2021'";
+    let directory = fill(Directory::new(), &[("Cargo.toml", manifest), ("src/lib.rs", TEST)]);
+    let on_host = |tool| {
+        let output = Command::new(tool).arg("-V").current_dir(directory.path("")).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+
+    assert_eq!(directory.run("exec -- cargo -V").exits_with(0).stdout, on_host("cargo"));
+    let test = directory.run("exec -- cargo test -- --nocapture").exits_with(0).stdout;
+    assert!(test.contains(&on_host("rustc")), "{test}");
+    assert!(
+        test.contains("/sim-host/cargo-home /sim-host/rustup-home /sim-host/toolchain "),
+        "{test}"
+    );
+
+    let other = directory.run("exec -- env").exits_with(0).stdout;
+    let names = Vec::from_iter(other.lines().map(|line| line.split('=').next().unwrap()));
+    assert_eq!(names, ["HOME", "LANG", "PATH", "TZ", "USER"]);
+}
+
+#[test]
 fn flag_that_cannot_be_simulated_is_named() {
     if !can_run(&[]) {
         return;

@@ -87,6 +87,11 @@ cases!(
     proc_agrees_with_the_clocks,
     proc_shows_init_and_zombies,
     proc_follows_memory_and_waits,
+    proc_lists_numbers_in_order,
+    proc_lists_the_files_of_the_machine,
+    proc_links_every_descriptor,
+    proc_lists_the_children_of_each_thread,
+    processor_flags_agree_with_cpuid,
     limits_read_back_and_apply,
     priorities_and_options_read_back,
     flags_have_their_effect_or_fail,
@@ -141,6 +146,13 @@ fn options_without_their_effect_are_reported() {
     for expected in ["limit on address space", "0x5420 on a terminal"] {
         assert!(gaps.contains(expected), "{gaps}");
     }
+}
+
+#[test]
+fn refused_netlink_socket_is_named() {
+    require_support!();
+    let expected = "node: was refused a netlink socket of the type 3 and the protocol 15";
+    assert_eq!(Test::of(probe("socket_for_device_events")).repeats(), [expected]);
 }
 
 fn compare_terminal_sequences(count: u32) {

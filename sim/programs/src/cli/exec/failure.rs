@@ -86,8 +86,7 @@ impl Failure<'_> {
             return;
         }
 
-        let name = format!("seed-{}.toml", self.run.output.seed);
-        let path: PathBuf = [SAVE_DIRECTORY, &name].iter().collect();
+        let path = path_of_stalls(schedule);
 
         // An earlier search may have shrunk the same seed further.
         let is_shorter = |saved: Schedule| saved.stalls().len() < schedule.stalls().len();
@@ -110,6 +109,26 @@ impl Failure<'_> {
     fn repeating_command(&self, source: &str) -> String {
         command_with(self.arguments, self.program.name.as_deref(), source)
     }
+}
+
+/// Chooses the file for a schedule. One of another date stays, because an earlier search has printed a command that runs it.
+fn path_of_stalls(schedule: &Schedule) -> PathBuf {
+    let seed = schedule.seed;
+    let date = schedule.date.map_or_else(|| "undated".into(), |date| date.to_string());
+    let path_of =
+        |suffix: &str| Path::new(SAVE_DIRECTORY).join(format!("seed-{seed}{suffix}.toml"));
+    let is_taken =
+        |path: &Path| Schedule::read(path).is_ok_and(|saved| saved.date != schedule.date);
+
+    // A user may have edited the date in a file whose name has it.
+    let mut path = path_of("");
+    let mut attempts = 0;
+    while is_taken(&path) {
+        attempts += 1;
+        let number = if attempts == 1 { String::new() } else { format!("-{attempts}") };
+        path = path_of(&format!("-{date}{number}"));
+    }
+    path
 }
 
 /// Names the time at which a run has started, which may be the cause of its failure.

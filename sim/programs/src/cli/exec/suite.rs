@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::{
     printer::remark,
-    runner::{Build, NO_TEST, Runner, resolve_shim},
+    runner::{Build, NO_TEST, Runner, resolve_shim, rust_variables},
 };
 use crate::{
     cli::arguments::Exec,
@@ -69,6 +69,9 @@ impl Suite {
         let real = resolve_shim(program)?;
         let path = real.as_deref().unwrap_or(program.as_ref());
         let mut command = Command::new(path).args(words).directory(".");
+        for (variable, value) in rust_variables(&arguments.command) {
+            command = command.path_variable(variable, value);
+        }
         if let Some(runner) = runner {
             // A path such as `.venv/bin/pytest` stands for its environment, which need not be active.
             let tools = path.parent().and_then(|directory| directory.canonicalize().ok());
@@ -105,12 +108,16 @@ impl Suite {
             None => {}
         }
 
+        let of_rust = rust_variables(&arguments.command);
         let mut programs = Vec::new();
         for (name, built) in build.programs {
             let command = Command::new(built.executable).args(built.arguments).directory(".");
             let mut command = with_runner(command.in_place(built.directory), runner, None);
             for (variable, value) in built.variables {
                 command = command.path_variable(variable, value);
+            }
+            for (variable, value) in &of_rust {
+                command = command.path_variable(*variable, value.clone());
             }
             programs.push(Program { name: Some(name), job: prepare(command, arguments)? });
         }

@@ -33,6 +33,56 @@ const EXTENDED_FEATURES: u32 = bits(&[0, 5]);
 const LONG_MODE_FEATURES: u32 = bits(&[11, 20, 27, 29]);
 const INVARIANT_COUNTER: u32 = bits(&[8]);
 
+/// The features of one register, by the names that Linux gives them.
+struct NamedFeatures {
+    leaf: u32,
+    register: usize,
+    features: u32,
+    /// One for each bit of `features`, from the lowest.
+    names: &'static str,
+}
+
+const NAMED_FEATURES: [NamedFeatures; 5] = [
+    NamedFeatures {
+        leaf: 1,
+        register: 3,
+        features: BASE_FEATURES,
+        names: "fpu tsc cx8 cmov clflush mmx fxsr sse sse2",
+    },
+    NamedFeatures {
+        leaf: 0x8000_0001,
+        register: 3,
+        features: LONG_MODE_FEATURES,
+        names: "syscall nx rdtscp lm",
+    },
+    // Linux does not list OSXSAVE.
+    NamedFeatures {
+        leaf: 1,
+        register: 2,
+        features: FEATURES & !bits(&[27]),
+        names: "pni pclmulqdq ssse3 fma cx16 sse4_1 sse4_2 movbe popcnt aes xsave avx f16c",
+    },
+    NamedFeatures {
+        leaf: 0x8000_0001,
+        register: 2,
+        features: EXTENDED_FEATURES,
+        names: "lahf_lm abm",
+    },
+    NamedFeatures { leaf: 7, register: 1, features: STRUCTURED_FEATURES, names: "bmi1 avx2 bmi2" },
+];
+
+/// Returns the flags of `/proc/cpuinfo`, which agree with CPUID.
+pub(crate) fn feature_names() -> Vec<&'static str> {
+    let mut present = Vec::new();
+    for NamedFeatures { leaf, register, features, names } in NAMED_FEATURES {
+        let answer = cpuid(leaf, 0, 1)[register];
+        let masks = (0..u32::BITS).map(|bit| 1 << bit).filter(|mask| features & mask != 0);
+        let named = masks.zip(names.split(' '));
+        present.extend(named.filter(|(mask, _)| answer & mask != 0).map(|(_, name)| name));
+    }
+    present
+}
+
 const fn bits(numbers: &[u32]) -> u32 {
     match numbers {
         [] => 0,

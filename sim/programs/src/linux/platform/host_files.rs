@@ -26,7 +26,7 @@ use crate::{
 const MAX_CACHED_LINKS: usize = 4_096;
 const MAX_CACHED_STATUSES: usize = 16_384;
 /// The time of the host's files, which is before that of any run. A checkout or a `touch` must not change a run.
-const MODIFIED_SECONDS: u64 = 1_600_000_000;
+pub(crate) const MODIFIED_SECONDS: u64 = 1_600_000_000;
 /// The mode of each directory below an alias. The real one depends on who has created it.
 const DIRECTORY_MODE: mode_t = S_IFDIR | 0o755;
 

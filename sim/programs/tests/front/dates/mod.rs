@@ -142,6 +142,35 @@ fn stored_scenario_of_revision_4_keeps_its_time() {
 }
 
 #[test]
+fn files_that_no_call_has_created_have_the_time_of_the_host() {
+    let Some(directory) = can_run(&["stat"]).then(Directory::new) else { return };
+    let output = run(&directory, "exec -- stat -c %X,%Y,%Z /data /etc/passwd /dev/null /proc /");
+    assert_eq!(output.stdout, "1600000000,1600000000,1600000000\n".repeat(5));
+}
+
+#[test]
+fn search_keeps_the_stalls_of_another_date() {
+    let Some(directory) = with_test() else { return };
+    // The sleep orders the writes, so only a stall makes this fail.
+    let race = "date +%F; echo a > last & sleep 0.002; echo b > last; wait; grep -q b last";
+    directory.write_script("race", race);
+
+    let search = |date| {
+        let report = run_on(&directory, date, "exec --seeds 500 -- ./race").exits_with(1).stderr;
+        let (_, rest) = report.split_once("only these with: orrery-sim ").expect(&report);
+        rest.lines().next().unwrap().to_owned()
+    };
+
+    let dates = ["2030-01-31", "2030-02-01", "2030-01-31"];
+    let commands = dates.map(search);
+    assert_eq!(commands[1], commands[0].replace(".toml", "-2030-02-01.toml"));
+    assert_eq!(commands[2], commands[0]);
+    for (date, command) in dates.iter().zip(&commands) {
+        assert_eq!(run(&directory, command).exits_with(1).stdout, format!("{date}\n"));
+    }
+}
+
+#[test]
 fn commands_and_stalls_of_a_failing_search_carry_its_date() {
     let Some(directory) = with_test() else { return };
     let race = "date +%F; echo a > last & echo b > last & wait; grep -q b last";

@@ -105,6 +105,7 @@ static int events_of(int fd, short events, int timeout) {
 #include "raw_names.c"
 #include "terminals.c"
 #include "process_state.c"
+#include "proc_entries.c"
 
 int main(int count, char **arguments) {
     setvbuf(stdout, NULL, _IOLBF, 0);

@@ -9,6 +9,7 @@ mod cargo;
 mod go;
 mod hook;
 mod kind;
+mod rustup;
 mod shim;
 mod tally;
 mod tool;
@@ -17,6 +18,7 @@ pub(in crate::cli) use self::hook::run_as_hook;
 pub(super) use self::{
     hook::Build,
     kind::{NO_TEST, Runner},
+    rustup::rust_variables,
     shim::resolve_shim,
     tally::Tally,
 };

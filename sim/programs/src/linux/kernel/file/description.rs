@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    cell::{Cell, Ref, RefCell, RefMut},
+    cell::{Cell, OnceCell, Ref, RefCell, RefMut},
     rc::Rc,
 };
 
@@ -33,6 +33,8 @@ pub(crate) struct Description {
     file: RefCell<Box<dyn File>>,
     /// The name by which it was opened, if it is one of the node's own files.
     dentry: Option<Rc<Dentry>>,
+    /// The path at which it was opened, if the file itself does not know that. Only its link in `/proc` shows this.
+    first_path: OnceCell<String>,
     /// The access mode and the status flags.
     flags: Cell<OFlag>,
     offset: Cell<u64>,
@@ -52,6 +54,7 @@ impl Description {
             number,
             file: RefCell::new(file),
             dentry,
+            first_path: OnceCell::new(),
             flags: Cell::new(flags & KEPT_FLAGS),
             offset: Cell::new(0),
             short_writes: Cell::new(0),
@@ -103,6 +106,14 @@ impl Description {
             Some(file) => file.absolute().map(Some),
             None => Ok(self.file().read_only_path().map(str::to_owned)),
         }
+    }
+
+    pub(crate) fn first_path(&self) -> Option<&str> {
+        self.first_path.get().map(String::as_str)
+    }
+
+    pub(crate) fn set_first_path(&self, path: String) {
+        self.first_path.get_or_init(|| path);
     }
 
     pub(crate) fn status(&self) -> Result<Status, Errno> {

@@ -177,6 +177,10 @@ impl File for Epoll {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("[eventpoll]")
+    }
+
     /// It is readable if a wait on it would report something.
     fn readiness(&self, pending: SignalSet) -> Readiness {
         let mut all = Readiness::NONE;

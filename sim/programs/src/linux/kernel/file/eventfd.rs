@@ -32,6 +32,10 @@ impl File for EventFd {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("[eventfd]")
+    }
+
     fn readiness(&self, _: SignalSet) -> Readiness {
         Readiness::new(self.writes)
             .with(EpollFlags::EPOLLIN, self.count > 0)

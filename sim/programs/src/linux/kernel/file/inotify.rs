@@ -20,6 +20,10 @@ impl File for Instance {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("inotify")
+    }
+
     fn readiness(&self, _: SignalSet) -> Readiness {
         self.queue().readiness()
     }

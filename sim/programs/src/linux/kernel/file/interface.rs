@@ -91,6 +91,11 @@ pub(crate) trait File: Any {
         None
     }
 
+    /// Returns the name of its kind in `/proc`, if it has no type.
+    fn anonymous_name(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the number of bytes that wait in a stream.
     fn unread(&self) -> usize {
         0

@@ -36,6 +36,10 @@ impl File for PidFd {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("[pidfd]")
+    }
+
     fn readiness(&self, _: SignalSet) -> Readiness {
         Readiness::NONE.with(EpollFlags::EPOLLIN, self.has_ended.get())
     }

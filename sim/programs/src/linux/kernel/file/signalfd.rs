@@ -34,6 +34,10 @@ impl File for SignalFd {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("[signalfd]")
+    }
+
     fn readiness(&self, pending: SignalSet) -> Readiness {
         Readiness::new(self.taken).with(EpollFlags::EPOLLIN, pending.intersects(self.set))
     }

@@ -52,6 +52,10 @@ impl File for TimerFd {
         Ok(Status::anonymous(number))
     }
 
+    fn anonymous_name(&self) -> Option<&'static str> {
+        Some("[timerfd]")
+    }
+
     fn readiness(&self, _: SignalSet) -> Readiness {
         let expiries = self.timer().expiries();
         Readiness::new(expiries).with(EpollFlags::EPOLLIN, expiries > self.taken)

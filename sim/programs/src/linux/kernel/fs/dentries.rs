@@ -59,6 +59,20 @@ impl Dentry {
         &self.file
     }
 
+    /// Returns its path, even if its name or a directory above it has been removed.
+    pub(crate) fn last_path(&self) -> Option<String> {
+        let mut link = self.link.borrow().clone()?;
+        let mut rest = link.name.to_string();
+        loop {
+            if let Ok(directory) = link.directory.file.absolute() {
+                return Some(format!("{}/{rest}", directory.trim_end_matches('/')));
+            }
+            let above = link.directory.link.borrow().clone()?;
+            rest = format!("{}/{rest}", above.name);
+            link = above;
+        }
+    }
+
     fn attach(self: &Rc<Self>, link: Link) {
         link.directory.children.borrow_mut().insert(link.name.clone(), Rc::downgrade(self));
         self.link.replace(Some(link));

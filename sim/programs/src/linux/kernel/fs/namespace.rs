@@ -17,11 +17,15 @@ use libc::{CLOCK_REALTIME, S_IFDIR, S_IFMT, S_IFREG};
 use super::{
     location::{FileKey, Location, Mount, OwnPath, within},
     mounts::Mounts,
+    status::times_at,
 };
 use crate::{
     host::aliases::Aliases,
     image::container::{Container, Storage},
-    linux::{kernel::clock::Clock, platform::HostFiles},
+    linux::{
+        kernel::clock::Clock,
+        platform::{HostFiles, MODIFIED_SECONDS},
+    },
     supervision::{Launch, SDK_DIRECTORY, SDK_FILE, SYSTEM_DIRECTORIES, TEMPORARY_DIRECTORIES},
 };
 
@@ -55,6 +59,15 @@ fn is_system_path(path: &str) -> bool {
     path == SDK_LIBRARY
         || SETTINGS.contains(&path)
         || SYSTEM_DIRECTORIES.iter().any(|directory| within(path, directory).is_some())
+}
+
+/// Gives the root of a new volume the time of the host's files. No call has created it, and archivers reject the year 1970.
+fn date_root(volume: &Volume) -> io::Result<()> {
+    volume.open("")?.update_times(|times, _| {
+        if times.changed == 0 {
+            *times = times_at(MODIFIED_SECONDS);
+        }
+    })
 }
 
 /// The contents of the temporary directories.
@@ -143,6 +156,12 @@ impl Namespace {
         let mounts = launch.container.as_ref().map(|container| {
             Mounts::new(container, &data, &temporary.volume, &launch.shared_volumes)
         });
+
+        // A disk that has failed reports that to the program's own calls.
+        for volume in mounts.iter().flat_map(Mounts::shared_volumes).chain([&data]) {
+            let _ = date_root(volume);
+        }
+
         let top = |mount, volume: &Volume, point| OwnPath {
             mount,
             volume: volume.clone(),

@@ -12,7 +12,7 @@ use super::location::{Mount, OwnFile, OwnPath};
 use crate::linux::{
     abi::{AccessFlags, DirentHeader, SECOND_NS, Stat, Timespec, USER_ID, errno_of, path_bytes},
     kernel::credentials::{Capability, Credentials},
-    platform::HostStatus,
+    platform::{HostStatus, MODIFIED_SECONDS},
 };
 
 pub(crate) const BLOCK_BYTES: u64 = 4_096;
@@ -50,6 +50,14 @@ pub(crate) struct Status {
 /// Returns an inode number that depends only on the path, because the host's own differ between machines.
 pub(crate) fn inode_number_of(path: &str) -> u64 {
     xxh3_64(path.as_bytes()) >> 16
+}
+
+/// Returns the times of a file that nothing has touched since a second of the Unix epoch.
+pub(super) fn times_at(seconds: u64) -> InodeTimes {
+    let mut times = InodeTimes::default();
+    times.modify(seconds.saturating_mul(SECOND_NS).cast_signed());
+    times.accessed = times.modified;
+    times
 }
 
 impl Status {
@@ -93,10 +101,6 @@ impl Status {
     /// Describes a file of the host without what differs between runs, such as the length of a directory.
     pub(crate) fn host(path: &str, status: &HostStatus) -> Self {
         let is_directory = status.mode & S_IFMT == S_IFDIR;
-        let mut times = InodeTimes::default();
-        times.modify(status.modified_seconds.saturating_mul(SECOND_NS).cast_signed());
-        times.accessed = times.modified;
-
         Self {
             device: HOST_DEVICE,
             number: inode_number_of(path),
@@ -105,7 +109,7 @@ impl Status {
             owner: (0, 0),
             special_device: 0,
             length: if is_directory { BLOCK_BYTES } else { status.length },
-            times,
+            times: times_at(status.modified_seconds),
         }
     }
 
@@ -127,7 +131,7 @@ impl Status {
             owner: USER,
             special_device: 0,
             length: length as u64,
-            times: InodeTimes::default(),
+            times: times_at(MODIFIED_SECONDS),
         }
     }
 
@@ -142,6 +146,10 @@ impl Status {
 
     pub(crate) fn id(self) -> InodeId {
         InodeId { device: self.device, number: self.number }
+    }
+
+    pub(crate) fn number(self) -> u64 {
+        self.number
     }
 
     pub(crate) fn kind(self) -> mode_t {

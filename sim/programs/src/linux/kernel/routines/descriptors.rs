@@ -28,6 +28,18 @@ impl Kernel {
         self.install_named(file, None, flags)
     }
 
+    /// Like [`install`](Self::install), for a file that does not know its own path.
+    pub(crate) fn install_as(
+        &mut self,
+        file: impl File,
+        path: String,
+        flags: OFlag,
+    ) -> Result<Fd, Errno> {
+        let fd = self.install(file, flags)?;
+        self.description(fd)?.set_first_path(path);
+        Ok(fd)
+    }
+
     /// Like [`install`](Self::install), for a file that may have a name on one of the node's volumes.
     pub(crate) fn install_named(
         &mut self,

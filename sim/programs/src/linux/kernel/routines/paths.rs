@@ -4,10 +4,10 @@ use harness::guest::{InodeKind, Owner};
 use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 
-use super::system_files::SystemFile;
+use super::{process_files::BEHIND_LINK, system_files::SystemFile};
 use crate::host::aliases::ALIAS_DIRECTORY;
 use crate::linux::{
-    abi::{AtFlags, Fd, PathPtr, errno_of, is_utf8_path},
+    abi::{AtFlags, Fd, Id, PathPtr, errno_of, is_utf8_path},
     kernel::{
         file::{description::Description, directory::Directory},
         fs::{
@@ -145,6 +145,10 @@ impl Kernel {
             remaining.extend(components(&target));
         }
 
+        if last_link == LastLink::Follow || path.ends_with('/') {
+            location = self.follow_descriptor_link(location);
+        }
+
         if let Location::Host(path) = &location
             && !is_utf8_path(path)
             && !self.namespace.is_overlaid(path)
@@ -161,6 +165,20 @@ impl Kernel {
         Ok(location)
     }
 
+    /// Moves from the link of a descriptor to its open file, if no path leads to that.
+    fn follow_descriptor_link(&mut self, location: Location) -> Location {
+        match &location {
+            // Making up some other files draws random bytes.
+            Location::System(path)
+                if path.contains("/fd/")
+                    && matches!(self.system_file(path), Some(SystemFile::DescriptorLink(_))) =>
+            {
+                Location::System(format!("{path}{BEHIND_LINK}"))
+            }
+            _ => location,
+        }
+    }
+
     /// Requires the directory that holds a location. Linux finds that first, so its errors come before all others of a change.
     pub(crate) fn check_directory_of(&mut self, location: &Location) -> Result<(), Errno> {
         let path = location.absolute();
@@ -174,8 +192,17 @@ impl Kernel {
         if status.kind() == S_IFDIR { Ok(()) } else { Err(Errno::ENOTDIR) }
     }
 
-    /// Returns the target of a symbolic link, or `None` for anything else.
-    pub(crate) fn link_target(&mut self, location: &Location) -> Option<String> {
+    /// Returns the text of a symbolic link, or `None` for anything else.
+    pub(crate) fn link_text(&mut self, location: &Location) -> Option<String> {
+        let Location::System(path) = location else { return self.link_target(location) };
+        match self.system_file(path)? {
+            SystemFile::Link(text) | SystemFile::DescriptorLink(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the path to which a symbolic link leads, or `None` for anything else.
+    fn link_target(&mut self, location: &Location) -> Option<String> {
         match location {
             Location::Own(own) => match own.volume.status(&own.path).ok()?.kind {
                 InodeKind::Symlink(target) => Some(target),
@@ -212,7 +239,9 @@ impl Kernel {
             SystemFile::Forbidden => return Err(Errno::EACCES),
             SystemFile::Terminal(node) => return Ok(self.terminal_status(node)),
             SystemFile::Directory(_) => made_up(S_IFDIR | 0o555, 0),
-            SystemFile::Link(target) => made_up(S_IFLNK | 0o777, target.len()),
+            SystemFile::Link(text) | SystemFile::DescriptorLink(text) => {
+                made_up(S_IFLNK | 0o777, text.len())
+            }
             SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
             SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
             SystemFile::Descriptor(description) => return self.status_of(&description),
@@ -233,7 +262,8 @@ impl Kernel {
         Ok(description.status()?.or_owned_by(self.credentials_mut().owner()))
     }
 
-    /// Lists a directory. The order of the host's is by name, and that of the node's own is the seed's choice.
+    /// Lists a directory. The order of the host's is by name, and that of the node's own is the seed's choice. A made-up one
+    /// has its numbers last, and in numeric order, as `/proc` does.
     pub(crate) fn entries_of(&mut self, location: &Location) -> Result<Vec<Entry>, Errno> {
         let own_status = self.status_at(location)?;
         let mut entries = vec![own_status.entry(".".into()), own_status.entry("..".into())];
@@ -255,7 +285,9 @@ impl Kernel {
             },
         };
 
-        names.sort();
+        if matches!(location, Location::System(_)) {
+            names.sort_by_cached_key(|name| (name.parse::<Id>().ok(), name.clone()));
+        }
         let directory = location.absolute();
         for name in names {
             let child =

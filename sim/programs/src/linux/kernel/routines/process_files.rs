@@ -1,6 +1,7 @@
 //! The directories of processes and threads in `/proc`.
 
 use harness::guest::ROOT;
+use libc::{S_IFREG, S_IFSOCK};
 
 use super::{
     process_status::{Task, TaskId},
@@ -10,14 +11,14 @@ use crate::linux::{
     abi::{Fd, Id, OFlag},
     kernel::{
         descriptors::Descriptor,
-        file::{device::Device, pidfd::PidFd},
+        file::{description::Description, device::Device, pidfd::PidFd},
         memory::usage::{detailed_maps, summed_maps},
         state::Kernel,
     },
 };
 
 /// The names that every user may read.
-const PUBLIC_NAMES: [&str; 11] = [
+const PUBLIC_NAMES: [&str; 10] = [
     "cgroup",
     "cmdline",
     "comm",
@@ -28,11 +29,37 @@ const PUBLIC_NAMES: [&str; 11] = [
     "stat",
     "statm",
     "status",
-    "task",
 ];
 /// The names that show a process's program, memory and files, and so are only for its own user.
 const PRIVATE_NAMES: [&str; 9] =
     ["cwd", "environ", "exe", "fd", "fdinfo", "maps", "root", "smaps", "smaps_rollup"];
+
+/// The suffix that turns the path of a descriptor's link into that of its open file. No other resolved path has a `.`.
+pub(super) const BEHIND_LINK: &str = "/.";
+
+/// Returns the link of a descriptor. If that leads to a path, opening it opens the file again.
+fn link_of(description: &Description) -> Option<SystemFile> {
+    match description.path() {
+        Ok(Some(path)) => return Some(SystemFile::Link(path)),
+        Ok(None) => {}
+        Err(_) => {
+            let path = description.dentry().and_then(|dentry| dentry.last_path());
+            let path = path.as_deref().or(description.first_path()).unwrap_or("/");
+            return Some(SystemFile::DescriptorLink(format!("{path} (deleted)")));
+        }
+    }
+
+    let status = description.status().ok()?;
+    let text = match (description.first_path(), description.file().anonymous_name()) {
+        (Some(path), _) if status.kind() == S_IFREG => return Some(SystemFile::Link(path.into())),
+        (Some(device), _) => device.into(),
+        (None, Some(name)) => format!("anon_inode:{name}"),
+        (None, None) if status.kind() == S_IFSOCK => format!("socket:[{}]", status.number()),
+        // The node's log stands for the pipe that a container's runtime would give it.
+        (None, None) => format!("pipe:[{}]", status.number()),
+    };
+    Some(SystemFile::DescriptorLink(text))
+}
 
 /// A file of a process whose text is costly. Only opening it computes that, so its length is zero, as on Linux.
 #[derive(Clone, Copy)]
@@ -100,9 +127,13 @@ impl Kernel {
 
         Some(match name {
             "" => {
-                let names = PUBLIC_NAMES.iter().chain(&PRIVATE_NAMES);
-                directory(names.filter(|name| !id.is_thread || **name != "task"))
+                let own_name = if id.is_thread { "children" } else { "task" };
+                directory(PUBLIC_NAMES.into_iter().chain(PRIVATE_NAMES).chain([own_name]))
             }
+            "children" if id.is_thread => generated(|task| {
+                let children = task.kernel.threads.children_of(task.process_id, task.id);
+                Some(children.iter().map(|child| format!("{child} ")).collect())
+            }),
             "task" => directory(task.siblings()),
             "comm" => SystemFile::ThreadName(task.id, format!("{}\n", task.attributes.name)),
             "limits" => SystemFile::Text(task.limits()),
@@ -139,13 +170,13 @@ impl Kernel {
         let process = task.process;
         let generated = |format| SystemFile::ProcessText(ProcessText { task: id, format });
 
-        // A descriptor with a path is a link to that, so opening it opens the file again.
-        if let Some(fd) = name.strip_prefix("fd/") {
+        if let Some(rest) = name.strip_prefix("fd/") {
+            let fd = rest.strip_suffix(BEHIND_LINK).unwrap_or(rest);
             let description = &process.descriptors.get(Fd(fd.parse().ok()?)).ok()?.description;
-            return Some(match description.path() {
-                Ok(Some(path)) => SystemFile::Link(path),
-                _ => SystemFile::Descriptor(description.clone()),
-            });
+            if fd == rest {
+                return link_of(description);
+            }
+            return Some(SystemFile::Descriptor(description.clone()));
         }
 
         if let Some(fd) = name.strip_prefix("fdinfo/") {

@@ -1,6 +1,6 @@
 //! The files of `/proc`, `/sys`, `/dev` and `/etc` that would reveal the host.
 
-use std::rc::Rc;
+use std::{collections::BTreeSet, rc::Rc};
 
 use harness::guest::ROOT;
 use libc::{CLOCK_BOOTTIME, CLOCK_REALTIME};
@@ -19,6 +19,7 @@ use crate::{
             state::Kernel,
             threads::thread::Thread,
         },
+        platform::feature_names,
     },
     supervision::{SDK_FILE, USER, USER_PROGRAMS},
 };
@@ -47,6 +48,39 @@ const DEVICE_NAMES: [&str; 13] = [
     "urandom", "zero",
 ];
 
+/// The files of `/proc` that belong to no process. Its directories and their listings follow from these.
+const MACHINE_FILES: [&str; 29] = [
+    "cpuinfo",
+    "filesystems",
+    "loadavg",
+    "meminfo",
+    "mounts",
+    "net/if_inet6",
+    "self",
+    "stat",
+    "sys/fs/file-max",
+    "sys/fs/inotify/max_queued_events",
+    "sys/fs/inotify/max_user_instances",
+    "sys/fs/inotify/max_user_watches",
+    "sys/fs/pipe-max-size",
+    "sys/kernel/cap_last_cap",
+    "sys/kernel/hostname",
+    "sys/kernel/ngroups_max",
+    "sys/kernel/osrelease",
+    "sys/kernel/pid_max",
+    "sys/kernel/random/boot_id",
+    "sys/kernel/random/uuid",
+    "sys/net/core/somaxconn",
+    "sys/net/ipv4/ip_local_port_range",
+    "sys/vm/max_map_count",
+    "sys/vm/overcommit_memory",
+    "thread-self",
+    "tty/drivers",
+    "uptime",
+    "version",
+    "vmstat",
+];
+
 pub(crate) enum SystemFile {
     Text(String),
     ProcessText(ProcessText),
@@ -61,10 +95,34 @@ pub(crate) enum SystemFile {
     ThreadName(Id, String),
     /// An open file of a process that has no path.
     Descriptor(Rc<Description>),
+    /// The link to such a file. Its text only describes that, as `pipe:[7]` does.
+    DescriptorLink(String),
 }
 
 pub(super) fn directory(names: impl IntoIterator<Item: ToString>) -> SystemFile {
     SystemFile::Directory(names.into_iter().map(|name| name.to_string()).collect())
+}
+
+/// Returns the first name of each path.
+fn first_names(paths: impl IntoIterator<Item = &'static str>) -> BTreeSet<&'static str> {
+    paths.into_iter().filter_map(|path| path.split('/').next()).collect()
+}
+
+/// Returns a directory that leads to some of [`MACHINE_FILES`], by its path within `/proc`.
+fn machine_directory(path: &str) -> Option<SystemFile> {
+    let names = first_names(MACHINE_FILES.into_iter().filter_map(|file| within(file, path)));
+    (!names.is_empty()).then(|| directory(names))
+}
+
+/// Formats `/proc/cpuinfo`.
+fn describe_cores(cores: u64) -> String {
+    let flags = feature_names().join(" ");
+    let describe = |core| {
+        format!(
+            "processor\t: {core}\nmodel name\t: simulated\ncpu MHz\t\t: 1000.000\nflags\t\t: {flags}\n\n"
+        )
+    };
+    (0..cores).map(describe).collect()
 }
 
 /// Replaces the ids in a path, so that one report covers all threads and processes.
@@ -83,7 +141,6 @@ fn uuid(bytes: &[u8]) -> String {
 fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
     let memory_kib = memory_bytes >> 10;
     let free_kib = memory_kib / 2;
-    let for_each_core = |line: fn(u64) -> String| (0..cores).map(line).collect::<String>();
 
     Some(SystemFile::Text(match path {
         "/dev" => return Some(directory(DEVICE_NAMES)),
@@ -118,10 +175,7 @@ fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
             format!("/dev/sda / ext4 ro 0 0\n/dev/sdb {ROOT} ext4 rw 0 0\n")
         }
 
-        "/proc/cpuinfo" => for_each_core(|core| {
-            format!("processor\t: {core}\nmodel name\t: simulated\ncpu MHz\t\t: 1000.000\n\n")
-        }),
-
+        "/proc/cpuinfo" => describe_cores(cores),
         "/proc/meminfo" => format!(
             "MemTotal: {memory_kib} kB\nMemFree: {free_kib} kB\nMemAvailable: {free_kib} kB\nBuffers: 0 kB\nCached: 0 kB\n\
              SwapCached: 0 kB\nActive: {free_kib} kB\nInactive: 0 kB\nSwapTotal: 0 kB\nSwapFree: 0 kB\nShmem: 0 kB\n\
@@ -182,7 +236,10 @@ impl Kernel {
                 text(format!("{}\n", self.network.hosts().own_name()))
             }
             "/etc/machine-id" => text(format!("{:032x}\n", self.network.hosts().own())),
-            "/proc" => Some(directory(self.threads.visible_ids())),
+            "/proc" => {
+                let ids = self.threads.visible_ids().into_iter().map(|id| id.to_string());
+                Some(directory(first_names(MACHINE_FILES).into_iter().map(String::from).chain(ids)))
+            }
             "/dev/pts" => Some(directory(self.terminals.indexes())),
             "/proc/sys/kernel/random/uuid" => text(uuid(&self.entropy.bytes(16))),
             "/proc/sys/kernel/random/boot_id" => text(uuid([self.machine.boot_id; 2].as_bytes())),
@@ -212,8 +269,11 @@ impl Kernel {
                 }
 
                 let rest = within(path, "/proc")?;
-                let id = rest.split('/').next()?;
-                self.process_file(id.parse().ok()?, within(rest, id)?)
+                let first = rest.split('/').next()?;
+                match first.parse() {
+                    Ok(id) => self.process_file(id, within(rest, first)?),
+                    Err(_) => machine_directory(rest),
+                }
             }),
         }
     }

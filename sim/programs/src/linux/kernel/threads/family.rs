@@ -87,6 +87,7 @@ impl Threads {
             self.busy_calls += CALLS_PER_PROCESS;
             let mut child = self.processes[&process].fork(process, flags);
             child.started = Some(now);
+            child.creator = Some(self.thread_id());
             self.processes.insert(id, child);
             process = id;
         }
@@ -148,6 +149,17 @@ impl Threads {
             }
         }
         signals
+    }
+
+    /// Returns the children of one thread of a process. Its first thread has those whose creator has ended, and the orphans.
+    pub(crate) fn children_of(&self, parent: Id, thread: Id) -> Vec<Id> {
+        let threads = self.threads_of(parent);
+        let heir = threads.first().copied().unwrap_or(parent);
+        let owner_of =
+            |child: &Process| child.creator.filter(|id| threads.contains(id)).unwrap_or(heir);
+
+        let children = self.processes.iter().filter(|(_, child)| child.parent == parent);
+        children.filter(|(_, child)| owner_of(child) == thread).map(|(id, _)| *id).collect()
     }
 
     /// Returns the nearest ancestor of a process that is a subreaper, or else init.

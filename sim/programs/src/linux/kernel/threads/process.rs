@@ -62,6 +62,8 @@ pub(crate) struct Process {
     /// The first process of the command from which it descends, unless it belongs to the node's program.
     pub(crate) command: Option<Id>,
     pub(super) parent: Id,
+    /// The thread that has forked it.
+    pub(super) creator: Option<Id>,
     /// Its wait status, once it has ended.
     pub(super) status: Option<c_int>,
     /// The wait status of its latest stop or continuation, until a wait takes that.
@@ -101,6 +103,7 @@ impl Process {
             is_subreaper: false,
             command: None,
             parent,
+            creator: None,
             status: None,
             job_change: None,
             last_attributes: None,
@@ -141,6 +144,7 @@ impl Process {
             is_subreaper: false,
             command: self.command,
             parent,
+            creator: None,
             status: None,
             job_change: None,
             last_attributes: None,

@@ -94,7 +94,10 @@ fn names_stream(kernel: &mut Kernel, directory: Fd, path: PathPtr, flags: AtFlag
     let Ok(Location::System(path)) = kernel.locate(directory, path, flags.into()) else {
         return false;
     };
-    matches!(kernel.system_file(&path), Some(SystemFile::Descriptor(_)))
+    matches!(
+        kernel.system_file(&path),
+        Some(SystemFile::Descriptor(_) | SystemFile::DescriptorLink(_))
+    )
 }
 
 pub(crate) fn chmod(kernel: &mut Kernel, path: PathPtr, mode: mode_t) -> Outcome {

@@ -43,7 +43,7 @@ pub(crate) fn execveat(
     let mut path = kernel.load_path(path)?;
     if flags.contains(AtFlags::AT_SYMLINK_NOFOLLOW) && !path.is_empty() {
         let location = kernel.resolve(directory, &path, LastLink::Keep)?;
-        if kernel.link_target(&location).is_some() {
+        if kernel.link_text(&location).is_some() {
             return Err(Errno::ELOOP);
         }
     }

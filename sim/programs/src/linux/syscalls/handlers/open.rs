@@ -11,6 +11,7 @@ use crate::linux::{
     kernel::{
         file::{
             description::Description,
+            device::Device,
             directory::Directory,
             fifo::Fifo,
             regular::{HostFile, TextFile},
@@ -139,20 +140,23 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
             Some(removed) => open_own(kernel, removed, description.dentry(), flags),
             None => reopen_stream(kernel, description, flags),
         },
-        (Some(SystemFile::Device(device)), _) => value(kernel.install(device, flags)?),
+        (Some(SystemFile::Device(Device::Log)), _) => value(kernel.install(Device::Log, flags)?),
+        (Some(SystemFile::Device(device)), Location::System(path)) => {
+            value(kernel.install_as(device, path, flags)?)
+        }
         (Some(SystemFile::Terminal(node)), _) => value(kernel.open_terminal(node, flags)?),
-        (Some(SystemFile::ProcessText(text)), _) if !writes => {
+        (Some(SystemFile::ProcessText(text)), Location::System(path)) if !writes => {
             let text = text.generate(kernel).ok_or(Errno::ENOENT)?;
-            value(kernel.install(TextFile(text), flags)?)
+            value(kernel.install_as(TextFile(text), path, flags)?)
         }
         (Some(SystemFile::SdkOutput), _) => {
             value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
         }
-        (Some(SystemFile::ThreadName(thread, text)), _) => {
-            value(kernel.install(ThreadName { thread, contents: TextFile(text) }, flags)?)
-        }
-        (Some(SystemFile::Text(text)), _) if !writes => {
-            value(kernel.install(TextFile(text), flags)?)
+        (Some(SystemFile::ThreadName(thread, text)), Location::System(path)) => value(
+            kernel.install_as(ThreadName { thread, contents: TextFile(text) }, path, flags)?,
+        ),
+        (Some(SystemFile::Text(text)), Location::System(path)) if !writes => {
+            value(kernel.install_as(TextFile(text), path, flags)?)
         }
         (_, Location::Host(path)) if status.kind() != S_IFREG => kernel
             .recorder
@@ -234,7 +238,7 @@ fn wait_for_peer(kernel: &mut Kernel, description: Rc<Description>, flags: OFlag
 }
 
 /// Creates a temporary file, and removes its name at once.
-pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags) -> Outcome {
+pub(crate) fn memfd_create(kernel: &mut Kernel, name: PathPtr, flags: MFdFlags) -> Outcome {
     if flags.contains(MFdFlags::MFD_HUGETLB) {
         return kernel.recorder.refuse("a memfd of huge pages", Errno::EINVAL);
     }
@@ -242,6 +246,8 @@ pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags)
         return Err(Errno::EINVAL);
     }
 
+    // Only its link in `/proc` shows the name, which may be empty.
+    let shown = format!("/memfd:{}", kernel.load_path(name)?);
     let path = format!("/dev/shm/memfd:{}", kernel.next_number());
     let own = kernel.require_free(kernel.namespace.location_of(&path))?;
     let file = kernel.create_unwatched(&own, InodeKind::File, 0o777)?;
@@ -249,5 +255,5 @@ pub(crate) fn memfd_create(kernel: &mut Kernel, _name: PathPtr, flags: MFdFlags)
 
     let mut open_flags = OFlag::O_RDWR;
     open_flags.set(OFlag::O_CLOEXEC, flags.contains(MFdFlags::MFD_CLOEXEC));
-    value(kernel.install(file, open_flags)?)
+    value(kernel.install_as(file, shown, open_flags)?)
 }

@@ -57,10 +57,14 @@ fn check_kind(
             SOCK_STREAM | SOCK_DGRAM,
             IPPROTO_MPTCP | IPPROTO_TCP | IPPROTO_UDP,
         ) => Err(Errno::EPROTONOSUPPORT),
+        (AF_NETLINK, ..) => kernel.recorder.refuse(
+            format_args!("a netlink socket of the type {kind} and the protocol {protocol}"),
+            Errno::EPROTONOSUPPORT,
+        ),
         _ => {
             let error = match family {
                 AF_INET | AF_INET6 if kind == SOCK_RAW => Errno::EPERM,
-                AF_INET | AF_INET6 | AF_NETLINK => Errno::EPROTONOSUPPORT,
+                AF_INET | AF_INET6 => Errno::EPROTONOSUPPORT,
                 _ => Errno::EAFNOSUPPORT,
             };
             let what = format_args!(

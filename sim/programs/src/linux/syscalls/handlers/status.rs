@@ -177,7 +177,7 @@ pub(crate) fn readlinkat(
     }
     let location = kernel.locate(directory, path, LastLink::Keep)?;
     kernel.status_at(&location)?;
-    let target = path_bytes(&kernel.link_target(&location).ok_or(Errno::EINVAL)?);
+    let target = path_bytes(&kernel.link_text(&location).ok_or(Errno::EINVAL)?);
 
     let bytes = &target[..target.len().min(capacity)];
     kernel.store_array(buffer, bytes).and(value(bytes.len()))
