@@ -4,7 +4,7 @@ use harness::guest::ROOT;
 use libc::{S_IFREG, S_IFSOCK};
 
 use super::{
-    process_status::{Task, TaskId},
+    process_status::{ProcessText, Task, TaskId},
     system_files::{SystemFile, directory},
 };
 use crate::linux::{
@@ -59,19 +59,6 @@ fn link_of(description: &Description) -> Option<SystemFile> {
         (None, None) => format!("pipe:[{}]", status.number()),
     };
     Some(SystemFile::DescriptorLink(text))
-}
-
-/// A file of a process whose text is costly. Only opening it computes that, so its length is zero, as on Linux.
-#[derive(Clone, Copy)]
-pub(crate) struct ProcessText {
-    task: TaskId,
-    format: fn(&Task<'_>) -> Option<String>,
-}
-
-impl ProcessText {
-    pub(crate) fn generate(self, kernel: &Kernel) -> Option<String> {
-        (self.format)(&Task::find(kernel, self.task)?)
-    }
 }
 
 impl Task<'_> {

@@ -25,6 +25,19 @@ pub(crate) struct TaskId {
     pub(super) is_thread: bool,
 }
 
+/// A file of a process whose text is costly. Only opening it computes that, so its length is zero, as on Linux.
+#[derive(Clone, Copy)]
+pub(crate) struct ProcessText {
+    pub(super) task: TaskId,
+    pub(super) format: fn(&Task<'_>) -> Option<String>,
+}
+
+impl ProcessText {
+    pub(crate) fn generate(self, kernel: &Kernel) -> Option<String> {
+        (self.format)(&Task::find(kernel, self.task)?)
+    }
+}
+
 /// A thread with its process.
 pub(super) struct Task<'a> {
     pub(super) kernel: &'a Kernel,

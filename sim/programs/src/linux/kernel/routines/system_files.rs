@@ -6,7 +6,7 @@ use harness::guest::ROOT;
 use libc::{CLOCK_BOOTTIME, CLOCK_REALTIME};
 use zerocopy::IntoBytes as _;
 
-use super::process_files::ProcessText;
+use super::process_status::ProcessText;
 use crate::{
     linux::{
         abi::{
