@@ -116,7 +116,7 @@ impl Leaks {
     }
 }
 
-/// What is known to be code, by positions in the file.
+/// The bytes that are known to be code, by positions in the file.
 #[derive(Default)]
 struct Evidence {
     /// The opcodes of the leaks that meet the rules for points.

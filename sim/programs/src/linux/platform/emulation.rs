@@ -9,7 +9,7 @@ use super::cpuid::host;
 /// The date of the build that each version of gVisor reports.
 const GVISOR_DATE: &str = "Sun Jan 10 15:06:54 PST 2016";
 
-/// What a host shows of itself.
+/// A host's description of itself.
 struct Signs {
     /// The contents of `/proc/version` and `/proc/cpuinfo`.
     kernel: String,

@@ -126,8 +126,11 @@ impl AddressSpace {
 
     /// Notes that some addresses map the file with this path from now on, or none.
     pub(crate) fn set_path(&mut self, addresses: Range<u64>, path: Option<&str>) {
-        let covered = self.paths.extract_if(addresses.clone(), |_, (end, _)| *end <= addresses.end);
-        covered.for_each(drop);
+        let covered =
+            self.paths.range(addresses.clone()).filter(|(_, (end, _))| *end <= addresses.end);
+        for start in Vec::from_iter(covered.map(|(start, _)| *start)) {
+            self.paths.remove(&start);
+        }
         self.paths.extend(path.map(|path| (addresses.start, (addresses.end, path.into()))));
     }
 

@@ -7,11 +7,11 @@ use std::{fmt::Write as _, ops::Range};
 
 use crate::linux::abi::{PAGE_BYTES, SECOND_NS, STACK_BYTES};
 
-/// What a stack counts as. Linux starts the main one with this much, and few threads touch more.
+/// The size at which a stack is counted. Linux starts the main one with this much, and few threads touch more.
 const USED_STACK_BYTES: u64 = 132 << 10;
 /// An inaccessible mapping up to this length is the guard of a thread's stack. musl and glibc use one or two pages.
 const MAX_GUARD_BYTES: u64 = 64 << 10;
-/// What a mapping of a file counts as at most, because a program touches little of a large library or database.
+/// The greatest size at which a mapping of a file is counted, because a program touches little of a large library or database.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Anonymous memory of this length only reserves addresses, as a sanitizer's shadow does.
 const MIN_RESERVATION_BYTES: u64 = 1 << 30;

@@ -82,7 +82,7 @@ const MAX_CALLS_PER_CLOCK_READ: u64 = 1_024;
 
 /// The latest calls of a busy node, as long as they repeat those of one loop.
 ///
-/// Work that lasts until a timer fires needs a million calls for each second, and cannot be told from a finite loop with a timeout. So calls take
+/// Work that lasts until a timer fires needs a million calls for each second, and looks the same as a finite loop with a timeout. So calls take
 /// longer only where that brings a near deadline closer, or a clock that the loop reads, and only by a bounded factor and total.
 #[derive(Default)]
 pub(super) struct Repetition {

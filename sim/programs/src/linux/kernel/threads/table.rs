@@ -21,7 +21,7 @@ use crate::{
     supervision::Launch,
 };
 
-/// What some threads have done.
+/// The totals of some threads.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Activity {
     /// In nanoseconds.
@@ -39,7 +39,7 @@ impl Activity {
 pub(crate) struct Threads {
     pub(super) threads: BTreeMap<Id, Thread>,
     pub(super) processes: BTreeMap<Id, Process>,
-    /// What a program sees of process 1, unless that is one of its own.
+    /// Process 1, as a program sees it, unless that is one of its own.
     init: Process,
     /// The totals of the threads that have ended.
     pub(super) ended: Activity,

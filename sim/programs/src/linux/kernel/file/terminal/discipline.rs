@@ -39,7 +39,7 @@ fn is_in_word(byte: u8) -> bool {
 pub(crate) struct Discipline {
     settings: Termios,
     pub(crate) output: Output,
-    /// What the master has written, and the discipline has had no space for.
+    /// The bytes from the master for which the discipline has had no space.
     backlog: VecDeque<u8>,
     /// The line that is being edited. It is empty outside canonical mode.
     line: Vec<u8>,
