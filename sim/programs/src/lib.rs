@@ -53,6 +53,7 @@
 pub mod cli;
 mod config;
 pub mod exec;
+pub mod flaky;
 mod history;
 mod host;
 mod image;

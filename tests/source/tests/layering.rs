@@ -66,7 +66,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "",
-        "host text < image < operations supervision < history linux < launch < exec protocol < instance < program < config < cli",
+        "host text < image < operations supervision < history linux < launch < exec protocol < flaky instance < program < config < cli",
     ),
     (
         "sim/programs/src",
@@ -76,7 +76,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "linux/kernel",
-        "sdk_messages < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
+        "sdk_messages watch < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
     ),
     ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];

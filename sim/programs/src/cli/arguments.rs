@@ -11,7 +11,11 @@ use harness::{
     arguments::{ReplayArgs, Source, SweepArgs, parse_seconds_or_duration},
 };
 
-use crate::{history::Options, supervision::resources::parse_size};
+use crate::{
+    exec::target::Target,
+    history::Options,
+    supervision::{resources::parse_size, stall::MAX_DELAY},
+};
 
 /// Tests a cluster of unmodified programs under simulated faults, deterministically.
 ///
@@ -186,29 +190,17 @@ pub(super) struct Exec {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) shrink_time: Option<Duration>,
     /// Run the seed, the date and the stalls that a search has saved in this file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "date", "seeds", "time", "no_breakpoints"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seed", "date", "seeds", "time", "no_breakpoints", "max_delay"])]
     pub(super) stalls: Option<PathBuf>,
     /// Run only this one of the test programs of `cargo test` or `go test`, as a failure names it.
-    #[arg(long, value_name = "PROGRAM")]
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "image")]
     pub(super) only: Option<String>,
-    /// Keep breakpoints out of the program's code. Threads then stall only after system calls.
-    #[arg(long)]
-    pub(super) no_breakpoints: bool,
-    /// Set a variable, or pass on one of this shell's. The command inherits no others.
-    #[arg(long, value_name = "NAME[=VALUE]")]
-    pub(super) env: Vec<String>,
-    /// Read this part of the current directory in place, instead of copying it.
-    #[arg(long, value_name = "PATH")]
-    pub(super) read_only: Vec<PathBuf>,
+    /// In one seed of 16, let a thread be late by up to this much, or never with 0 [default: 2s].
+    #[arg(long, value_name = "TIME", value_parser = delay)]
+    pub(super) max_delay: Option<Duration>,
     /// Stop the command after this much simulated time, such as 90s or 10m [default: 1h].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) timeout: Option<Duration>,
-    /// Let its files hold this much data, such as 4GiB. Holes do not count [default: 512MiB].
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    pub(super) disk: Option<u64>,
-    /// Let it see and touch this much memory, such as 8GiB [default: it sees 2GiB, and may touch 4GiB].
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
-    pub(super) memory: Option<u64>,
     /// Print each system call to the standard error, as strace does.
     #[arg(long)]
     pub(super) calls: bool,
@@ -219,8 +211,39 @@ pub(super) struct Exec {
     /// Also print what is not checked each time that it occurs, and the hash of each run and printed call.
     #[arg(long, short)]
     pub(super) verbose: bool,
+    #[command(flatten)]
+    pub(super) machine: Machine,
+    /// The program and its arguments. They follow the entrypoint of an image, which may have a default.
+    #[arg(required_unless_present = "image", trailing_var_arg = true)]
+    pub(super) command: Vec<String>,
+}
+
+impl Exec {
+    pub(super) fn target(&self) -> Target {
+        self.machine.target(&self.command, self.timeout)
+    }
+}
+
+/// The flags that decide what a lone command sees.
+#[derive(Args)]
+pub(super) struct Machine {
+    /// Keep breakpoints out of the program's code. Threads then stall only after system calls.
+    #[arg(long)]
+    pub(super) no_breakpoints: bool,
+    /// Set a variable, or pass on one of this shell's. The command inherits no others.
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    pub(super) env: Vec<String>,
+    /// Read this part of the current directory in place, instead of copying it.
+    #[arg(long, value_name = "PATH")]
+    pub(super) read_only: Vec<PathBuf>,
+    /// Let its files hold this much data, such as 4GiB. Holes do not count [default: 512MiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(super) disk: Option<u64>,
+    /// Let it see and touch this much memory, such as 8GiB [default: it sees 2GiB, and may touch 4GiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(super) memory: Option<u64>,
     /// Run in this image, which sees nothing of the host: a name such as debian:13, or the path of an archive or a layout.
-    #[arg(long, value_name = "IMAGE", conflicts_with_all = ["read_only", "only"])]
+    #[arg(long, value_name = "IMAGE", conflicts_with = "read_only")]
     pub(super) image: Option<String>,
     /// Show a file or a directory at a path in the image. Changes stay in the simulation.
     #[arg(long, value_name = "SOURCE:PATH[:ro]", requires = "image")]
@@ -234,12 +257,34 @@ pub(super) struct Exec {
     /// Start in this directory of the image.
     #[arg(long, value_name = "PATH", requires = "image")]
     pub(super) workdir: Option<String>,
-    /// The program and its arguments. They follow the entrypoint of an image, which may have a default.
-    #[arg(required_unless_present = "image", trailing_var_arg = true)]
-    pub(super) command: Vec<String>,
 }
 
-fn duration(text: &str) -> Result<Duration, &'static str> {
+impl Machine {
+    pub(super) fn target(&self, command: &[String], timeout: Option<Duration>) -> Target {
+        Target {
+            command: command.to_vec(),
+            env: self.env.clone(),
+            read_only: self.read_only.clone(),
+            no_breakpoints: self.no_breakpoints,
+            timeout_ms: timeout
+                .map(|limit| limit.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)),
+            disk: self.disk,
+            memory: self.memory,
+            results: None,
+            image: self.image.clone(),
+            mount: self.mount.clone(),
+            entrypoint: self.entrypoint.clone(),
+            user: self.user.clone(),
+            workdir: self.workdir.clone(),
+        }
+    }
+}
+
+pub(super) fn delay(text: &str) -> Result<Duration, &'static str> {
+    Some(duration(text)?).filter(|time| *time <= MAX_DELAY).ok_or("a delay may last at most 10m")
+}
+
+pub(super) fn duration(text: &str) -> Result<Duration, &'static str> {
     parse_seconds_or_duration(text).ok_or("expected a time such as 90s or 10m")
 }
 

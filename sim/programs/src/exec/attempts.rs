@@ -47,26 +47,17 @@ impl Read for KeptInput {
 pub(super) struct Attempts {
     pub(super) loops: WaitLoops,
     input: Rc<RefCell<KeptInput>>,
-    /// The number of steps whose events have been passed on.
-    shown_steps: u64,
 }
 
 impl Attempts {
     pub(super) fn new(source: Input) -> Self {
         let input = KeptInput { source, kept: Vec::new(), length: 0, position: 0 };
-        Self { loops: WaitLoops::default(), input: Rc::new(RefCell::new(input)), shown_steps: 0 }
+        Self { loops: WaitLoops::default(), input: Rc::new(RefCell::new(input)) }
     }
 
     /// Returns the input, at its start.
     pub(super) fn rewound_input(&self) -> Input {
         self.input.borrow_mut().position = 0;
         self.input.clone()
-    }
-
-    /// Returns whether the step with this number, from one, has new events, which the caller must then pass on.
-    pub(super) fn is_new(&mut self, step: u64) -> bool {
-        let is_new = step > self.shown_steps;
-        self.shown_steps = self.shown_steps.max(step);
-        is_new
     }
 }

@@ -1,12 +1,10 @@
 //! The builder of a command.
 
 use std::{
-    cell::RefCell,
     collections::BTreeMap,
     fs::File,
-    io::{Cursor, Read as _},
+    io::Read as _,
     path::{Component, Path, PathBuf},
-    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -14,11 +12,14 @@ use std::{
 use harness::{Date, guest::ROOT};
 
 use super::{
+    input::RecordedInput,
     job::{CopiedProgram, Job, Observation},
     outcome::{Ending, Error, Output},
+    parallel::job_count,
+    program::Program,
     project::Project,
-    schedule::Schedule,
-    shrink::Shrinker,
+    schedule::{DEFAULT_MAX_DELAY, Schedule},
+    search::{Failure, Observer, Outcome, Search},
 };
 use crate::{
     host::{
@@ -28,7 +29,7 @@ use crate::{
     },
     image::{container::Settings, source::Sources},
     launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
-    supervision::{Event, Input},
+    supervision::Event,
 };
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -37,6 +38,8 @@ pub(crate) const DEFAULT_SHRINK_TIME: Duration = Duration::from_secs(30);
 const MAX_TIMEOUT_DAYS: u64 = 365;
 /// The maximum size of the two outputs that an [`Output`] holds.
 const MAX_OUTPUT_MEBIBYTES: usize = 64;
+/// The number of seeds that one search takes from the caller's iterator, which may be endless.
+const SEEDS_PER_SEARCH: usize = 256;
 
 /// A command, with its environment, its input and its directory. Its texts have no placeholders.
 #[derive(Clone, Debug)]
@@ -55,6 +58,7 @@ pub struct Command {
     in_place_start: Option<PathBuf>,
     timeout: Duration,
     date: Option<Date>,
+    max_delay: Duration,
 }
 
 impl Command {
@@ -72,6 +76,7 @@ impl Command {
             in_place_start: None,
             timeout: DEFAULT_TIMEOUT,
             date: None,
+            max_delay: DEFAULT_MAX_DELAY,
         }
     }
 
@@ -152,6 +157,13 @@ impl Command {
         self
     }
 
+    /// Sets the longest time by which one seed in 16 makes a thread late, if there is a [date](Self::date). Zero turns that off.
+    /// Default: two seconds.
+    pub fn max_delay(mut self, limit: Duration) -> Self {
+        self.max_delay = limit;
+        self
+    }
+
     /// Sets the data that its files may hold, in bytes, as [`Program::disk`](crate::Program::disk) does.
     pub fn disk(mut self, bytes: u64) -> Self {
         self.recipe.resources.disk_bytes = Some(bytes);
@@ -176,7 +188,10 @@ impl Command {
     ///
     /// Fails if it cannot start. A command that fails or hangs has an [`Output`].
     pub fn run(&self, seed: u64) -> Result<Output, Error> {
-        self.capture(&self.prepare().map_err(Error)?, &self.schedule(seed)?)
+        self.capture(
+            &self.prepare().map_err(Error)?,
+            &Schedule::of_seed(seed, self.given_date()?, self.max_delay),
+        )
     }
 
     /// Runs it with the seed, the date and the stalls of a file that `orrery-sim exec` has saved.
@@ -198,12 +213,21 @@ impl Command {
         &self,
         seeds: impl IntoIterator<Item = u64>,
     ) -> Result<Option<Output>, Error> {
-        let job = self.prepare().map_err(Error)?;
-        for seed in seeds {
-            let output = self.capture(&job, &self.schedule(seed)?)?;
-            if !output.ending.is_success() {
-                return Ok(Some(output));
-            }
+        let program = Program::of_job(self.prepare().map_err(Error)?);
+        let mut seeds = seeds.into_iter().peekable();
+        while seeds.peek().is_some() {
+            let batch = seeds.by_ref().take(SEEDS_PER_SEARCH).collect();
+            let mut capture = Capture::default();
+            let output = match self.search(&program, batch, &mut capture)? {
+                Outcome::Passed => continue,
+                Outcome::Failed(failure) => failure.run.output,
+                // Only a run of its own can end with the limit on its output.
+                Outcome::Stopped { seed, .. } => return self.run(seed).map(Some),
+                Outcome::Interrupted(signal) => {
+                    return Err(Error(format!("interrupted by {signal}")));
+                }
+            };
+            return Ok(Some(Output { stdout: capture.stdout, stderr: capture.stderr, ..output }));
         }
         Ok(None)
     }
@@ -214,53 +238,56 @@ impl Command {
     ///
     /// Fails if it cannot start, if the seed passes, or if its failure does not repeat.
     pub fn explain(&self, seed: u64) -> Result<String, Error> {
-        let job = self.prepare().map_err(Error)?;
-        let input = || self.new_input();
-        let failed = job
-            .run(&self.schedule(seed)?, &Observation::default(), input(), &mut |_| Ok(()))
-            .map_err(Error)?;
-        if failed.output.ending.is_success() {
-            return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
-        }
+        let program = Program::of_job(self.prepare().map_err(Error)?);
+        let failure: Box<Failure> = match self.search(&program, vec![seed], &mut Discard)? {
+            Outcome::Failed(failure) => failure,
+            Outcome::Interrupted(signal) => return Err(Error(format!("interrupted by {signal}"))),
+            Outcome::Passed | Outcome::Stopped { .. } => {
+                return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
+            }
+        };
 
-        let race = Shrinker::new(&job, &failed, DEFAULT_SHRINK_TIME, &input, &mut |_| {}).shrink();
+        let input = RecordedInput::of(&self.input);
+        let race = failure.shrink(&input, job_count(None), DEFAULT_SHRINK_TIME, &mut |_| {});
         let race =
             race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
         Ok([vec![race.summary()], race.lines].concat().join("\n"))
     }
 
-    fn schedule(&self, seed: u64) -> Result<Schedule, Error> {
-        let date = match self.date {
-            Some(date) => Some(date),
-            None => Date::from_environment().map_err(|error| Error(error.to_string()))?,
-        };
-        Ok(Schedule::of_seed(seed, date))
+    fn given_date(&self) -> Result<Option<Date>, Error> {
+        match self.date {
+            Some(date) => Ok(Some(date)),
+            None => Date::from_environment().map_err(|error| Error(error.to_string())),
+        }
     }
 
-    fn new_input(&self) -> Input {
-        Rc::new(RefCell::new(Cursor::new(self.input.clone())))
+    /// Searches one seed at a time, because the caller's other tests need the other cores.
+    fn search(
+        &self,
+        program: &Program,
+        seeds: Vec<u64>,
+        observer: &mut dyn Observer,
+    ) -> Result<Outcome, Error> {
+        let search = Search {
+            date: self.given_date()?,
+            max_delay: self.max_delay,
+            time: None,
+            jobs: 1,
+            goes_on_after_failure: false,
+            observation: Observation::default(),
+            input: RecordedInput::of(&self.input),
+        };
+        let record = search.run(std::slice::from_ref(program), seeds.into_iter(), observer);
+        Ok(record.map_err(Error)?.outcome)
     }
 
     fn capture(&self, job: &Job, schedule: &Schedule) -> Result<Output, Error> {
-        let mut stdout = Vec::new();
-        let mut stderr = Vec::new();
-        let mut keep = |event| {
-            match event {
-                Event::Stdout(bytes) => stdout.extend(bytes),
-                Event::Stderr(bytes) => stderr.extend(bytes),
-                Event::Gap(_) | Event::Call(_) | Event::Core(_) => {}
-            }
-            if stdout.len() + stderr.len() > MAX_OUTPUT_MEBIBYTES << 20 {
-                let what = format!("has written more than {MAX_OUTPUT_MEBIBYTES} MiB of output");
-                return Err(Ending::Exceeded(what));
-            }
-            Ok(())
-        };
-
+        let mut capture = Capture::default();
+        let input = RecordedInput::of(&self.input).open();
         let run = job
-            .run(schedule, &Observation::default(), self.new_input(), &mut keep)
+            .run(schedule, &Observation::default(), input, &mut |event| capture.event(event))
             .map_err(Error)?;
-        Ok(Output { stdout, stderr, ..run.output })
+        Ok(Output { stdout: capture.stdout, stderr: capture.stderr, ..run.output })
     }
 
     /// Checks the options, finds the program, and reads the directory.
@@ -380,6 +407,42 @@ impl Command {
             job.recipe.executable = Some(format!("{ROOT}/{name}"));
             job.copied_program = Some(CopiedProgram { name, original });
         }
+    }
+}
+
+/// Keeps the outputs of the latest run.
+#[derive(Default)]
+struct Capture {
+    stdout: Vec<u8>,
+    stderr: Vec<u8>,
+}
+
+impl Observer for Capture {
+    fn begin_run(&mut self, _: u64) {
+        *self = Self::default();
+    }
+
+    fn event(&mut self, event: Event) -> Result<(), Ending> {
+        match event {
+            Event::Stdout(bytes) => self.stdout.extend(bytes),
+            Event::Stderr(bytes) => self.stderr.extend(bytes),
+            _ => {}
+        }
+        if self.stdout.len() + self.stderr.len() > MAX_OUTPUT_MEBIBYTES << 20 {
+            let what = format!("has written more than {MAX_OUTPUT_MEBIBYTES} MiB of output");
+            return Err(Ending::Exceeded(what));
+        }
+        Ok(())
+    }
+}
+
+struct Discard;
+
+impl Observer for Discard {
+    fn begin_run(&mut self, _: u64) {}
+
+    fn event(&mut self, _: Event) -> Result<(), Ending> {
+        Ok(())
     }
 }
 

@@ -13,13 +13,14 @@ use std::{
 
 use harness::{
     Violation,
-    guest::{LoneMachine, Machine},
+    guest::{LoneMachine, WaitLoops},
 };
 
 use super::{
     attempts::Attempts,
     outcome::{Ending, Output},
     project::Project,
+    runner::interface::Variable,
     schedule::{MAX_STALLS, Schedule},
 };
 use crate::{
@@ -88,6 +89,40 @@ pub(crate) struct Run {
     pub(crate) threads: Vec<String>,
 }
 
+/// The start of a command that differs from its job's.
+#[derive(Default)]
+pub(crate) struct Variation<'a> {
+    /// The number of its last arguments that are replaced, and their replacement.
+    pub(crate) arguments: Option<(usize, &'a [String])>,
+    pub(crate) variables: &'a [Variable],
+    /// The seed of its random numbers, and the time since the Unix epoch at which it starts.
+    pub(crate) entropy: Option<u64>,
+    pub(crate) start: Option<Duration>,
+    /// Whether the caller limits its time, and the job does not.
+    pub(crate) has_own_timeout: bool,
+}
+
+/// One attempt at a run, which its caller moves step by step.
+pub(crate) struct Execution<'a> {
+    job: &'a Job,
+    schedule: &'a Schedule,
+    observation: &'a Observation,
+    pub(crate) supervisor: Supervisor,
+    host: LoneMachine,
+    /// The wall clock at its start.
+    pub(crate) epoch: Duration,
+    timeout: Option<Duration>,
+    loops: WaitLoops,
+    known_loops: usize,
+
+    not_checked: Vec<String>,
+    stalls: Vec<Stall>,
+    notes: VecDeque<OrderNote>,
+    hash: u64,
+    /// Its work so far, in system calls.
+    pub(crate) cost: u64,
+}
+
 impl Job {
     /// Runs it on a new machine. What it writes goes only to the sink.
     pub(crate) fn run(
@@ -97,11 +132,45 @@ impl Job {
         input: Input,
         sink: Sink<'_>,
     ) -> Result<Run, String> {
+        let mut shown_steps = 0;
+        self.execute(schedule, observation, &Variation::default(), input, |mut execution| {
+            execution.supervisor.stall_threads(&schedule.stalling, observation.traces);
+            execution.supervisor.delay_threads(schedule.delay);
+
+            let mut steps = 0_u64;
+            let ending = loop {
+                let (mut events, ending) = execution.step()?;
+
+                // An earlier attempt has passed on the events up to its end.
+                steps += 1;
+                if steps <= shown_steps {
+                    events.clear();
+                }
+                shown_steps = shown_steps.max(steps);
+
+                if let Some(ending) = events.into_iter().try_for_each(&mut *sink).err().or(ending) {
+                    break ending;
+                }
+            };
+            Ok(execution.finish(ending, sink))
+        })
+    }
+
+    /// Starts it on a new machine, and lets `drive` run it. That gets a further execution if the first must start again.
+    pub(crate) fn execute<T>(
+        &self,
+        schedule: &Schedule,
+        observation: &Observation,
+        variation: &Variation<'_>,
+        input: Input,
+        mut drive: impl FnMut(Execution<'_>) -> Result<T, String>,
+    ) -> Result<T, String> {
         // The supervisor unwinds with a violation if it loses control of a process.
-        let mut attempts = Attempts::new(input);
-        let loops = attempts.loops.clone();
+        let attempts = Attempts::new(input);
         let outcome = catch_unwind(AssertUnwindSafe(|| {
-            loops.attempt(|| self.run_to_end(schedule, observation, &mut attempts, sink))
+            attempts
+                .loops
+                .attempt(|| drive(self.start(schedule, observation, variation, &attempts)?))
         }));
         outcome.unwrap_or_else(|panic| match panic.downcast::<Violation>() {
             Ok(violation) => Err(violation.what),
@@ -109,13 +178,22 @@ impl Job {
         })
     }
 
-    fn start(
-        &self,
-        machine: &Machine<'_>,
-        schedule: &Schedule,
-        observation: &Observation,
+    /// Keeps paths of its project from every run. A copy has none.
+    pub(super) fn hide(&mut self, paths: &[PathBuf]) {
+        if let Some(project) = &mut self.project {
+            project.hidden.extend(paths.iter().filter_map(|path| path.to_str()).map(String::from));
+        }
+    }
+
+    fn start<'a>(
+        &'a self,
+        schedule: &'a Schedule,
+        observation: &'a Observation,
+        variation: &Variation<'_>,
         attempts: &Attempts,
-    ) -> Result<Supervisor, String> {
+    ) -> Result<Execution<'a>, String> {
+        let mut host = LoneMachine::on_date(HOST_NAME, schedule.seed, schedule.date);
+        let machine = host.machine();
         let view = View {
             node: machine.id(),
             hosts: &machine.names(),
@@ -134,12 +212,27 @@ impl Job {
         launch.cores = schedule.cores();
         launch.core_prefix = observation.core_prefix(schedule.seed);
         self.add_files(&mut launch);
+        variation.apply(&mut launch);
 
-        let mut supervisor =
+        let supervisor =
             Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
                 .map_err(|violation| violation.what)?;
-        supervisor.stall_threads(&schedule.stalling, observation.traces);
-        Ok(supervisor)
+        Ok(Execution {
+            job: self,
+            schedule,
+            observation,
+            epoch: variation.start.unwrap_or_else(|| machine.now()),
+            host,
+            supervisor,
+            timeout: (!variation.has_own_timeout).then_some(self.timeout),
+            loops: attempts.loops.clone(),
+            known_loops: attempts.loops.lines().len(),
+            not_checked: Vec::new(),
+            stalls: Vec::new(),
+            notes: VecDeque::new(),
+            hash: 0,
+            cost: 0,
+        })
     }
 
     /// Adds the files of the host that the command sees, and the place at which it starts.
@@ -160,9 +253,60 @@ impl Job {
             launch.read_only.extend(project.read_only.iter().map(shown));
         }
     }
+}
+
+impl Variation<'_> {
+    fn apply(&self, launch: &mut Launch) {
+        launch.seed = self.entropy.unwrap_or(launch.seed);
+
+        let program = launch.program.as_mut().expect("a command has a program");
+        if let Some((replaced, arguments)) = self.arguments {
+            assert!(replaced < program.words.len(), "the program itself is not an argument");
+            program.words.truncate(program.words.len() - replaced);
+            program.words.extend_from_slice(arguments);
+        }
+
+        for Variable { name, value, separator } in self.variables {
+            let prefix = format!("{name}=");
+            let position = program.environment.iter().position(|entry| entry.starts_with(&prefix));
+            let earlier = position.map(|position| program.environment.remove(position));
+            program.environment.push(match (earlier, separator) {
+                (Some(earlier), Some(separator)) if earlier != prefix => {
+                    format!("{earlier}{separator}{value}")
+                }
+                _ => format!("{prefix}{value}"),
+            });
+        }
+    }
+}
+
+impl Execution<'_> {
+    /// Runs the next step. Returns its events, and the ending of the command if it has one.
+    pub(crate) fn step(&mut self) -> Result<(Vec<Event>, Option<Ending>), String> {
+        if self.observation.is_cancelled.load(Ordering::Relaxed) {
+            return Err("the run was cancelled".into());
+        }
+
+        let uptime = self.host.machine().uptime();
+        let mut step = self.supervisor.run(uptime, self.epoch + uptime, self.observation.traces);
+        if step.failure.is_some() && self.loops.lines().len() > self.known_loops {
+            return Err("the attempt was abandoned".into());
+        }
+
+        self.hash = step.digest.unwrap_or(self.hash);
+        self.cost += step.cost;
+        self.not_checked.append(&mut step.gaps);
+        self.stalls.extend(step.stalls.drain(..).take(MAX_STALLS - self.stalls.len()));
+        self.notes.extend(step.order_notes.drain(..));
+        self.notes.drain(..self.notes.len().saturating_sub(MAX_NOTES));
+
+        let ending = self.ending_after(&step);
+        step.events.extend(step.cores.into_iter().map(Event::Core));
+        Ok((step.events, ending))
+    }
 
     /// Returns the ending of a command that has had this step, or else moves the clock to its next.
-    fn ending_after(&self, step: &Step, host: &mut LoneMachine) -> Option<Ending> {
+    fn ending_after(&mut self, step: &Step) -> Option<Ending> {
         if let Some(failure) = &step.failure {
             return Some(Ending::Exceeded(failure.what.clone()));
         }
@@ -172,75 +316,32 @@ impl Job {
             None => {}
         }
 
-        match host.advance(step.deadline) {
-            Ok(Some(uptime)) => (uptime > self.timeout).then_some(Ending::TimedOut(self.timeout)),
+        match self.host.advance(step.deadline) {
+            Ok(Some(uptime)) => self.timeout.filter(|limit| uptime > *limit).map(Ending::TimedOut),
             Ok(None) => Some(Ending::Deadlocked),
             Err(limit) => Some(Ending::Exceeded(format!("exceeds a limit: {}", limit.what))),
         }
     }
 
-    fn run_to_end(
-        &self,
-        schedule: &Schedule,
-        observation: &Observation,
-        attempts: &mut Attempts,
-        sink: Sink<'_>,
-    ) -> Result<Run, String> {
-        let Schedule { seed, date, .. } = *schedule;
-        let mut host = LoneMachine::on_date(HOST_NAME, seed, date);
-        let mut supervisor = self.start(&host.machine(), schedule, observation, attempts)?;
-        let known_loops = attempts.loops.lines().len();
-
-        let mut not_checked = Vec::new();
-        let mut stalls = Vec::new();
-        let mut notes = VecDeque::new();
-        let mut hash = 0;
-        let mut steps = 0;
-        let ending = loop {
-            if observation.is_cancelled.load(Ordering::Relaxed) {
-                return Err("the run was cancelled".into());
-            }
-
-            let machine = host.machine();
-            let mut step = supervisor.run(machine.uptime(), machine.now(), observation.traces);
-            if step.failure.is_some() && attempts.loops.lines().len() > known_loops {
-                return Err("the attempt was abandoned".into());
-            }
-
-            steps += 1;
-            if !attempts.is_new(steps) {
-                step.events.clear();
-                step.cores.clear();
-            }
-
-            hash = step.digest.unwrap_or(hash);
-            not_checked.append(&mut step.gaps);
-            stalls.extend(step.stalls.drain(..).take(MAX_STALLS - stalls.len()));
-            notes.extend(step.order_notes.drain(..));
-            notes.drain(..notes.len().saturating_sub(MAX_NOTES));
-
-            let cores = step.cores.drain(..).map(Event::Core);
-            let passed_on = step.events.drain(..).chain(cores).try_for_each(&mut *sink);
-            if let Some(ending) = passed_on.err().or_else(|| self.ending_after(&step, &mut host)) {
-                break ending;
-            }
-        };
-
+    /// Ends its processes. The sink gets the core files of those that still run.
+    pub(crate) fn finish(mut self, ending: Ending, sink: Sink<'_>) -> Run {
+        let Schedule { seed, date, .. } = *self.schedule;
         let is_stopped = !matches!(ending, Ending::Exited(_) | Ending::Signaled(_));
-        if is_stopped && let Some(prefix) = observation.core_prefix(seed) {
-            for core in supervisor.write_cores(&prefix) {
+        if is_stopped && let Some(prefix) = self.observation.core_prefix(seed) {
+            for core in self.supervisor.write_cores(&prefix) {
                 // The command already has its ending.
                 let _ = sink(Event::Core(core));
             }
         }
         let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
-        let threads = if is_stuck && observation.describes_threads {
-            supervisor.describe_threads()
+        let threads = if is_stuck && self.observation.describes_threads {
+            self.supervisor.describe_threads()
         } else {
             Vec::new()
         };
 
-        for path in &self.copy.omitted {
+        let mut not_checked = self.not_checked;
+        for path in &self.job.copy.omitted {
             not_checked
                 .push(format!("{path:?} is a socket, a FIFO or a device, and was not copied"));
         }
@@ -253,8 +354,8 @@ impl Job {
             stdout: Vec::new(),
             stderr: Vec::new(),
             not_checked,
-            hash,
+            hash: self.hash,
         };
-        Ok(Run { output, stalls, notes, threads })
+        Run { output, stalls: self.stalls, notes: self.notes, threads }
     }
 }

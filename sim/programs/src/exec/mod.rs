@@ -15,11 +15,21 @@
 
 mod attempts;
 mod command;
+pub(crate) mod input;
 pub(crate) mod job;
 mod outcome;
+pub(crate) mod parallel;
+pub(crate) mod program;
 pub(crate) mod project;
+pub(crate) mod race;
+pub(crate) mod runner;
 pub(crate) mod schedule;
+pub(crate) mod search;
 pub(crate) mod shrink;
+pub(crate) mod suite;
+pub(crate) mod summary;
+pub(crate) mod target;
+mod workers;
 
 pub use harness::Date;
 

@@ -1,6 +1,6 @@
 //! The choices that decide a command's clocks and the order of its threads, and the file that saves them.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use harness::{Date, low_level::text::one_line};
 use serde::Deserialize;
@@ -8,17 +8,21 @@ use serde::Deserialize;
 use crate::{
     supervision::{
         CORES,
-        stall::{Stall, Stalling},
+        stall::{Delay, DelayKind, Stall, Stalling},
     },
     text::{date::TomlDate, file, file_name},
 };
 
 /// One seed in this many keeps the timing of an idle machine. The default one is among them.
 const IDLE_INTERVAL: u64 = 8;
+/// One seed in this many has a late thread instead of short stalls. One such run finds a wait far more often than one run finds a race.
+const LATE_INTERVAL: u64 = 16;
+/// The longest time by which a thread is late, unless the user sets another. rr's chaos mode starves a thread for as long.
+pub(crate) const DEFAULT_MAX_DELAY: Duration = Duration::from_secs(2);
 /// Consecutive seeds take turns among these. A runtime such as Go's runs as many tasks at once.
 const CORE_COUNTS: [u64; 5] = [CORES, CORES, 4, CORES, 8];
 /// The number of stalls that a run or a file lists.
-pub(super) const MAX_STALLS: usize = 10_000;
+pub(crate) const MAX_STALLS: usize = 10_000;
 const MAX_FILE_MEBIBYTES: u64 = 4;
 
 #[derive(Clone)]
@@ -26,6 +30,7 @@ pub(crate) struct Schedule {
     pub(crate) seed: u64,
     pub(crate) date: Option<Date>,
     pub(crate) stalling: Stalling,
+    pub(crate) delay: Option<Delay>,
 }
 
 /// The content of a file of stalls.
@@ -38,14 +43,19 @@ struct Saved {
 }
 
 impl Schedule {
-    pub(crate) fn of_seed(seed: u64, date: Option<Date>) -> Self {
-        let stalling =
-            if seed.is_multiple_of(IDLE_INTERVAL) { Stalling::Off } else { Stalling::Drawn };
-        Self { seed, date, stalling }
+    pub(crate) fn of_seed(seed: u64, date: Option<Date>, max_delay: Duration) -> Self {
+        // A seed without a date must keep the run that a released version has given it.
+        let is_late =
+            seed % LATE_INTERVAL == LATE_INTERVAL - 1 && date.is_some() && !max_delay.is_zero();
+        let delay = is_late.then_some(Delay { kind: DelayKind::Late, max: max_delay, seed });
+
+        let is_idle = seed.is_multiple_of(IDLE_INTERVAL) || is_late;
+        let stalling = if is_idle { Stalling::Off } else { Stalling::Drawn };
+        Self { seed, date, stalling, delay }
     }
 
-    pub(super) fn listed(seed: u64, date: Option<Date>, stalls: Vec<Stall>) -> Self {
-        Self { seed, date, stalling: Stalling::Listed(stalls) }
+    pub(crate) fn listed(seed: u64, date: Option<Date>, stalls: Vec<Stall>) -> Self {
+        Self { seed, date, stalling: Stalling::Listed(stalls), delay: None }
     }
 
     pub(super) fn cores(&self) -> u64 {

@@ -2,175 +2,164 @@
 //!
 //! Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002) removes most. What it leaves often only
 //! adds to the length of another stall, or keeps the count of its passes. So smaller lists are then tried in variants.
+//!
+//! Several candidates run at once, and the first in their order that fails is adopted. So the result does not depend on their number.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use harness::{interrupt, low_level::text::count};
+use harness::interrupt;
 
-use super::{
-    job::{Job, Observation, Run},
-    outcome::Ending,
-    schedule::Schedule,
-};
-use crate::supervision::{
-    Input,
-    stall::{NoteKind, Place, Stall},
-};
+use super::parallel;
+use crate::supervision::stall::{Place, Stall};
 
 const MAX_RUNS: usize = 600;
 /// The lengths of the stalls of a variant, in microseconds. Each outlasts all that follow.
 const LENGTHS_US: [u64; 4] = [256_000, 64_000, 16_000, 4_000];
 /// The number of further seeds that a variant gets. They decide which thread runs while another stalls.
 const OTHER_SEEDS: u64 = 2;
-/// The number of stalls that a report describes, and that of switches if there is none.
-const MAX_DESCRIBED_STALLS: usize = 6;
-const MAX_DESCRIBED_SWITCHES: usize = 10;
 
-/// A failure, with the stalls that it needs.
-pub(crate) struct Race {
-    pub(crate) schedule: Schedule,
-    /// Whether shrinking has ended before its time.
-    pub(crate) is_done: bool,
-    /// The lines that describe the stalls, and then the threads if they wait forever.
-    pub(crate) lines: Vec<String>,
+/// A seed of the order of threads, with a list of stalls.
+#[derive(Clone)]
+pub(crate) struct Candidate {
+    pub(crate) seed: u64,
+    pub(crate) stalls: Vec<Stall>,
 }
 
+/// Runs a candidate. If it has the failure that is being shrunk, returns the stalls that have struck.
+pub(crate) type Trial<'a> = &'a (dyn Fn(&Candidate) -> Option<Vec<Stall>> + Sync);
+
 pub(crate) struct Shrinker<'a> {
-    job: &'a Job,
-    input: &'a dyn Fn() -> Input,
-    /// It gets the number of stalls that are left, before each run.
+    trial: Trial<'a>,
+    /// It gets the number of stalls that are left, before each batch of runs.
     progress: &'a mut dyn FnMut(usize),
-    ending: Ending,
-    best: Schedule,
+    jobs: usize,
+    deadline: Instant,
+    best: Candidate,
     runs: usize,
-    started: Instant,
-    time: Duration,
+    /// Whether a limit has kept a candidate from its run.
+    is_cut_short: bool,
+}
+
+pub(crate) struct Shrunk {
+    pub(crate) candidate: Candidate,
+    pub(crate) is_done: bool,
 }
 
 impl<'a> Shrinker<'a> {
     pub(crate) fn new(
-        job: &'a Job,
-        failed: &Run,
-        time: Duration,
-        input: &'a dyn Fn() -> Input,
+        failed: Candidate,
+        trial: Trial<'a>,
+        jobs: usize,
+        deadline: Instant,
         progress: &'a mut dyn FnMut(usize),
     ) -> Self {
-        Self {
-            job,
-            input,
-            progress,
-            ending: failed.output.ending.clone(),
-            best: Schedule::listed(failed.output.seed, failed.output.date, failed.stalls.clone()),
-            runs: 0,
-            started: Instant::now(),
-            time,
-        }
+        Self { trial, progress, jobs, deadline, best: failed, runs: 0, is_cut_short: false }
     }
 
-    /// Returns `None` if a list of stalls does not repeat the failure.
-    pub(crate) fn shrink(mut self) -> Option<Race> {
-        let all = self.best.stalls().to_vec();
-        if !all.is_empty() && !self.try_stalls(Vec::new()) {
+    pub(crate) fn shrink(mut self) -> Shrunk {
+        let all = self.best.stalls.clone();
+        if !all.is_empty() && self.adopt_first([self.with_stalls(Vec::new())]).is_none() {
             self.remove_chunks();
-            while self.best.stalls().len() > 1 && self.try_variants(&all) {
+            while self.best.stalls.len() > 1 && self.try_variants(&all) {
                 self.remove_chunks();
             }
         }
-
-        let observation =
-            Observation { traces: true, describes_threads: true, ..Observation::default() };
-        let explained = self.run(&self.best, &observation)?;
-        Some(Race { is_done: self.has_time(), lines: describe(explained), schedule: self.best })
+        Shrunk { candidate: self.best, is_done: !self.is_cut_short }
     }
 
-    fn has_time(&self) -> bool {
-        self.started.elapsed() < self.time && interrupt::received().is_none()
+    fn with_stalls(&self, stalls: Vec<Stall>) -> Candidate {
+        Candidate { seed: self.best.seed, stalls }
     }
 
-    fn is_exhausted(&self) -> bool {
-        !self.has_time() || self.runs >= MAX_RUNS
-    }
-
-    /// Returns the run of a schedule, if it has the failure.
-    fn run(&self, schedule: &Schedule, observation: &Observation) -> Option<Run> {
-        let run = self.job.run(schedule, observation, (self.input)(), &mut |_| Ok(())).ok()?;
-        (run.output.ending == self.ending).then_some(run)
-    }
-
-    /// Returns the stalls that have struck in a run, if it has the failure and the budget allows it.
-    fn fails(&mut self, seed: u64, stalls: Vec<Stall>) -> Option<Vec<Stall>> {
-        if self.is_exhausted() {
-            return None;
-        }
-        self.runs += 1;
-        (self.progress)(self.best.stalls().len());
-        let run =
-            self.run(&Schedule::listed(seed, self.best.date, stalls), &Observation::default());
-
-        // A signal may also have reached the program.
-        run.filter(|_| interrupt::received().is_none()).map(|run| run.stalls)
-    }
-
-    fn try_stalls(&mut self, stalls: Vec<Stall>) -> bool {
-        self.try_schedule(self.best.seed, stalls)
-    }
-
-    /// Adopts a schedule that has the failure.
-    fn try_schedule(&mut self, seed: u64, stalls: Vec<Stall>) -> bool {
-        let Some(struck) = self.fails(seed, stalls) else { return false };
+    /// Returns the stalls that have struck, if a candidate has the failure because of them.
+    fn check(trial: Trial<'_>, candidate: &Candidate, best_seed: u64) -> Option<Vec<Stall>> {
+        let struck = trial(candidate)?;
 
         // A seed that fails by itself would leave no stall that shows the race.
-        if seed != self.best.seed
-            && (self.fails(seed, Vec::new()).is_some() || interrupt::received().is_some())
-        {
-            return false;
+        let without_stalls = Candidate { seed: candidate.seed, stalls: Vec::new() };
+        (candidate.seed == best_seed || trial(&without_stalls).is_none()).then_some(struck)
+    }
+
+    /// Adopts the first candidate that has the failure, and returns its position.
+    fn adopt_first(&mut self, candidates: impl IntoIterator<Item = Candidate>) -> Option<usize> {
+        let mut candidates = candidates.into_iter().enumerate().peekable();
+        while candidates.peek().is_some() {
+            if self.runs >= MAX_RUNS || Instant::now() >= self.deadline || self.is_cut_short {
+                self.is_cut_short = true;
+                return None;
+            }
+            (self.progress)(self.best.stalls.len());
+
+            let batch =
+                Vec::from_iter(candidates.by_ref().take(self.jobs.min(MAX_RUNS - self.runs)));
+            let trial = self.trial;
+            let best_seed = self.best.seed;
+            let results = parallel::map(&batch, self.jobs, |(_, candidate)| {
+                Self::check(trial, candidate, best_seed)
+            });
+
+            // A signal may also have reached the programs.
+            if interrupt::received().is_some() {
+                self.is_cut_short = true;
+                return None;
+            }
+            for ((position, candidate), result) in batch.into_iter().zip(results) {
+                self.runs += 1;
+                if let Some(stalls) = result {
+                    self.best = Candidate { seed: candidate.seed, stalls };
+                    return Some(position);
+                }
+            }
         }
-        self.best = Schedule::listed(seed, self.best.date, struck);
-        true
+        None
     }
 
     /// Removes ever shorter runs of stalls. The last go first, because they change the counts of no other.
     fn remove_chunks(&mut self) {
-        let mut length = self.best.stalls().len();
+        let mut length = self.best.stalls.len();
         while length > 1 {
             length = length.div_ceil(2);
 
-            let mut end = self.best.stalls().len();
-            while end > 0 {
-                let start = end.saturating_sub(length);
-                let mut rest = self.best.stalls().to_vec();
-                rest.drain(start..end);
-                if !rest.is_empty() {
-                    self.try_stalls(rest);
-                }
-                end = start.min(self.best.stalls().len());
+            let mut end = self.best.stalls.len();
+            while end > 0 && self.best.stalls.len() > length.min(end) {
+                let best = self.best.clone();
+                let without_chunk = |end: usize| {
+                    let rest = [&best.stalls[..end.saturating_sub(length)], &best.stalls[end..]];
+                    Candidate { seed: best.seed, stalls: rest.concat() }
+                };
+                let ends = (1..=end).rev().step_by(length);
+                let Some(position) = self.adopt_first(ends.map(without_chunk)) else { break };
+                end = end.saturating_sub((position + 1) * length).min(self.best.stalls.len());
             }
         }
     }
 
     /// Tries each stall alone, and then the list without each. Returns whether one of them has the failure.
     fn try_variants(&mut self, all: &[Stall]) -> bool {
-        let best = self.best.stalls().to_vec();
-        let mut subsets: Vec<_> = best.iter().rev().map(|stall| vec![stall.clone()]).collect();
-        for index in (0..best.len()).filter(|_| best.len() > 2) {
-            subsets.push([&best[..index], &best[index + 1..]].concat());
-        }
+        let Candidate { seed, stalls: best } = self.best.clone();
+        let alone = best.iter().rev().map(|stall| vec![stall.clone()]);
+        let without = |index: usize| [&best[..index], &best[index + 1..]].concat();
+        let subsets = alone.clone().chain((0..best.len()).filter(|_| best.len() > 2).map(without));
+
+        // Stalls that only add up to a delay are no more than one of their total length.
+        let total_us: u64 = best.iter().map(|stall| stall.length_us).sum();
+        let merged = alone.filter(|_| total_us > LENGTHS_US[0]).map(|mut stalls| {
+            stalls[0].length_us = total_us;
+            Candidate { seed, stalls }
+        });
 
         // Each kind of variant is tried on all subsets before the next, which helps less often.
-        let seed = self.best.seed;
-        let seeds = (0..=OTHER_SEEDS).map(|offset| seed.wrapping_add(offset));
         let kinds: [fn(Vec<Stall>) -> Vec<Stall>; 3] =
             [falling, rising, |stalls| falling(unbound(stalls))];
-        for seed in seeds {
-            for kind in kinds {
-                if subsets.iter().any(|subset| self.try_schedule(seed, kind(subset.clone()))) {
-                    return true;
-                }
-            }
-        }
+        let seeds = (0..=OTHER_SEEDS).map(|offset| seed.wrapping_add(offset));
+        let variants =
+            seeds.flat_map(|seed| kinds.map(|kind| (seed, kind))).flat_map(|(seed, kind)| {
+                subsets.clone().map(move |subset| Candidate { seed, stalls: kind(subset) })
+            });
 
-        let mut removed = all.iter().rev().filter(|stall| !best.contains(stall));
-        best.len() > 2 && removed.any(|stall| self.try_stalls(falling(vec![stall.clone()])))
+        let removed = all.iter().rev().filter(|stall| best.len() > 2 && !best.contains(stall));
+        let removed = removed.map(|stall| Candidate { seed, stalls: falling(vec![stall.clone()]) });
+        self.adopt_first(merged.chain(variants).chain(removed)).is_some()
     }
 }
 
@@ -201,51 +190,39 @@ fn unbound(mut stalls: Vec<Stall>) -> Vec<Stall> {
     stalls
 }
 
-/// Lists each stall with what has run meanwhile, or else the last switch at each place.
-pub(crate) fn describe(run: Run) -> Vec<String> {
-    let mut stalls: Vec<(u32, Vec<String>)> = Vec::new();
-    let mut switches = Vec::new();
-    for note in run.notes {
-        match note.kind {
-            NoteKind::Stall(thread) => {
-                stalls.push((thread, vec![format!("  {}. {}", stalls.len() + 1, note.text)]))
-            }
-            NoteKind::Meanwhile(thread) => {
-                if let Some((_, lines)) = stalls.iter_mut().rfind(|(stalled, _)| *stalled == thread)
-                {
-                    lines.push(format!("     {}", note.text));
-                }
-            }
-            NoteKind::Switch(place) => {
-                switches.retain(|(earlier, _)| *earlier != place);
-                switches.push((place, format!("  {}", note.text)));
-            }
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn stalls(count: u64) -> Vec<Stall> {
+        (1..=count).map(|pass| format!("call=read pass={pass} us=100").parse().unwrap()).collect()
+    }
+
+    fn shrink(count: u64, jobs: usize, needed: impl Fn(u64) -> bool + Sync) -> Shrunk {
+        let trial = |candidate: &Candidate| {
+            let has = |pass| candidate.stalls.iter().any(|stall| stall.pass == pass);
+            (1..=count).filter(|pass| needed(*pass)).all(has).then(|| candidate.stalls.clone())
+        };
+        let failed = Candidate { seed: 0, stalls: stalls(count) };
+        let deadline = Instant::now() + Duration::from_secs(3_600);
+        Shrinker::new(failed, &trial, jobs, deadline, &mut |_| {}).shrink()
+    }
+
+    #[test]
+    fn shrinking_keeps_the_needed_stalls_with_any_number_of_jobs() {
+        for jobs in [1, 2, 7] {
+            let shrunk = shrink(50, jobs, |pass| [3, 31].contains(&pass));
+            let passes = Vec::from_iter(shrunk.candidate.stalls.iter().map(|stall| stall.pass));
+
+            assert_eq!(passes, [3, 31]);
+            assert!(shrunk.is_done);
         }
     }
 
-    let older = switches.len().saturating_sub(MAX_DESCRIBED_SWITCHES);
-    let mut lines: Vec<_> = switches.into_iter().skip(older).map(|(_, line)| line).collect();
-    let earlier = stalls.len().saturating_sub(MAX_DESCRIBED_STALLS);
-    lines.extend((earlier > 0).then(|| format!("  (the last {MAX_DESCRIBED_STALLS} follow)")));
-    lines.extend(stalls.into_iter().skip(earlier).flat_map(|(_, lines)| lines));
-
-    lines.extend((!run.threads.is_empty()).then(|| "  In the end:".into()));
-    lines.extend(run.threads.iter().map(|line| format!("  {line}")));
-    lines
-}
-
-impl Race {
-    /// Returns the sentence that precedes its lines.
-    pub(crate) fn summary(&self) -> String {
-        let stalls = self.schedule.stalls().len();
-        match stalls {
-            0 if self.lines.is_empty() => "the failure needs no stall".into(),
-            0 => "the failure needs no stall, only the seed's order of threads:".into(),
-            _ if self.is_done => format!("the failure needs {}:", count(stalls, "stall")),
-            _ => format!(
-                "the failure needs {}, or fewer with more time to shrink:",
-                count(stalls, "stall")
-            ),
-        }
+    #[test]
+    fn shrinking_that_reaches_its_limit_of_runs_is_not_done() {
+        assert!(!shrink(200, 2, |pass| pass % 2 == 0).is_done);
     }
 }

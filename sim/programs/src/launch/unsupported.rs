@@ -1,6 +1,6 @@
 //! The stand-in for the supervisor on a platform that has none.
 
-use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
+use std::{cell::RefCell, io, path::Path, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
@@ -9,7 +9,8 @@ use harness::{
 
 use crate::supervision::{
     Capture, CoreFile, Launch, ProcessArguments, Step,
-    stall::{AwaitedSites, Stalling},
+    stall::{AwaitedSites, Delay, Stalling},
+    watch::{Span, Usage},
 };
 
 const REASON: &str = "programs run only in a test that is built for x86_64-unknown-linux-gnu, because the supervisor uses its ptrace and seccomp";
@@ -41,6 +42,32 @@ impl Supervisor {
     pub(crate) fn await_sites(&mut self, _: AwaitedSites) {}
 
     pub(crate) fn stall_threads(&mut self, _: &Stalling, _: bool) {}
+
+    pub(crate) fn delay_threads(&mut self, _: Option<Delay>) {}
+
+    pub(crate) fn begin_watch(&mut self, _: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub(crate) fn restart_counts(&mut self) {}
+
+    pub(crate) fn begin_test(&mut self, _: u64) {}
+
+    pub(crate) fn usage(&self) -> Usage {
+        match *self {}
+    }
+
+    pub(crate) fn take_wall_reads(&mut self) -> Vec<Duration> {
+        match *self {}
+    }
+
+    pub(crate) fn take_spans(&mut self) -> Vec<Span> {
+        match *self {}
+    }
+
+    pub(crate) fn read_report(&self, _: &str) -> io::Result<Vec<Vec<u8>>> {
+        match *self {}
+    }
 
     pub(crate) fn describe_threads(&self) -> Vec<String> {
         match *self {}

@@ -1,6 +1,6 @@
 //! The run loop of a node's program.
 
-use std::{cell::RefCell, path::Path, rc::Rc, time::Duration};
+use std::{cell::RefCell, io, path::Path, rc::Rc, time::Duration};
 
 use harness::{
     Violation,
@@ -28,7 +28,8 @@ use super::{
 };
 use crate::supervision::{
     Capture, CoreFile, Launch, ProcessArguments, Step,
-    stall::{AwaitedSites, Stalling},
+    stall::{AwaitedSites, Delay, Stalling},
+    watch::{Span, Usage},
 };
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
@@ -37,6 +38,8 @@ pub(crate) struct Supervisor {
     pipes: ClientPipes,
     /// The seed that its random choices follow.
     seed: u64,
+    /// The directory in which its program has started, unless that is the default.
+    directory: Option<String>,
     _binding: Option<Rc<Binding>>,
 }
 
@@ -67,7 +70,8 @@ impl Supervisor {
             pipes = open_standard_streams(&mut kernel, launch)
                 .expect("a new process has free descriptors");
         }
-        Ok(Self { kernel, pipes, seed: launch.seed, _binding: binding })
+        let directory = launch.program.as_ref().and_then(|program| program.directory.clone());
+        Ok(Self { kernel, pipes, seed: launch.seed, directory, _binding: binding })
     }
 
     /// Loads a command beside the program. It ends with its first process, and may leave others behind.
@@ -116,6 +120,7 @@ impl Supervisor {
 
         let deadline = loop {
             if kernel.clock.is_deadline_due() {
+                kernel.settle_hold();
                 kernel.expire();
             }
 
@@ -127,6 +132,7 @@ impl Supervisor {
             // If all threads wait, the node sleeps until the earliest timer or timeout.
             if !kernel.threads.schedule() {
                 kernel.expire();
+                kernel.review_hold();
                 break kernel.clock.next_deadline();
             }
 
@@ -135,13 +141,19 @@ impl Supervisor {
                 break Some(kernel.clock.now());
             }
 
+            let thread = kernel.threads.thread_id();
+            let turn_start = kernel.clock.now();
             if kernel.threads.thread().is_calling() {
-                TABLE.attempt(kernel)
+                TABLE.attempt(kernel);
             } else {
-                kernel.resume()
+                kernel.resume();
+            }
+            if kernel.clock.now() > turn_start {
+                kernel.note_span(thread, turn_start..kernel.clock.now(), false);
             }
         };
 
+        kernel.settle_hold();
         kernel.check_overflow();
         kernel.recorder.end_step(deadline.map(Duration::from_nanos))
     }
@@ -171,6 +183,45 @@ impl Supervisor {
     /// Sets when single threads are delayed. `traces` is whether the next steps are traced.
     pub(crate) fn stall_threads(&mut self, stalling: &Stalling, traces: bool) {
         self.kernel.threads.stalls.follow(stalling, traces);
+    }
+
+    /// Sets the delay that makes threads late. It must follow [`stall_threads`](Self::stall_threads).
+    pub(crate) fn delay_threads(&mut self, delay: Option<Delay>) {
+        self.kernel.delay_threads(delay);
+    }
+
+    /// Lets the caller follow single tests: each write to an output ends its step. The files go to the runner's directory.
+    pub(crate) fn begin_watch(&mut self, files: &[(&str, Vec<u8>)]) -> io::Result<()> {
+        self.kernel.begin_watch(files)
+    }
+
+    /// Makes the order of threads, and the counts that identify a stall, independent of the start of the runner.
+    pub(crate) fn restart_counts(&mut self) {
+        self.kernel.threads.restart_counts();
+    }
+
+    /// Notes that a test begins, whose random numbers follow this seed.
+    pub(crate) fn begin_test(&mut self, entropy: u64) {
+        self.kernel.begin_test(entropy);
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.kernel.usage()
+    }
+
+    /// Removes the uptimes at which a watched command has read the wall clock.
+    pub(crate) fn take_wall_reads(&mut self) -> Vec<Duration> {
+        self.kernel.watch.as_mut().map(|watch| watch.take_wall_reads()).unwrap_or_default()
+    }
+
+    /// Removes the timeline of a watched command that is traced.
+    pub(crate) fn take_spans(&mut self) -> Vec<Span> {
+        self.kernel.watch.as_mut().map(|watch| watch.take_spans()).unwrap_or_default()
+    }
+
+    /// Reads a file that the command has written, or the XML files in such a directory.
+    pub(crate) fn read_report(&self, path: &str) -> io::Result<Vec<Vec<u8>>> {
+        self.kernel.read_report(self.directory.as_deref(), path)
     }
 
     /// Describes what each thread waits for, and its stack.

@@ -5,6 +5,7 @@ pub(crate) mod names;
 pub(crate) mod resources;
 pub(crate) mod stall;
 pub(crate) mod wait_loop;
+pub(crate) mod watch;
 
 use std::{
     cell::RefCell, collections::BTreeSet, fmt, io::Read, ops::Range, path::PathBuf, rc::Rc,
@@ -138,6 +139,8 @@ pub(crate) enum Mode {
 pub(crate) enum Event {
     Stdout(Vec<u8>),
     Stderr(Vec<u8>),
+    /// A write to [`EVENTS_FILE`](watch::EVENTS_FILE).
+    Report(Vec<u8>),
     /// One occurrence of a gap.
     Gap(String),
     Call(TraceLine),

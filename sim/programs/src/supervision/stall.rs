@@ -49,6 +49,26 @@ pub(crate) enum Stalling {
     Listed(Vec<Stall>),
 }
 
+/// The longest delay that a user may set. Several must fit in one stall.
+pub(crate) const MAX_DELAY: Duration = Duration::from_secs(600);
+
+/// A disturbance that makes threads late for each other's timers. It consists of stalls, which a list can repeat.
+#[derive(Clone, Copy)]
+pub(crate) struct Delay {
+    pub(crate) kind: DelayKind,
+    /// Its stalls add up to less than this.
+    pub(crate) max: Duration,
+    pub(crate) seed: u64,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum DelayKind {
+    /// One thread stalls until the timers of the others have fired.
+    Late,
+    /// From some moment on, each thread stalls whenever it gets a turn.
+    Slow,
+}
+
 /// The sites at which the faults of a run wait, each with the length of its stall.
 #[derive(Default)]
 pub(crate) struct AwaitedSites {

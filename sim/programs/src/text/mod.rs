@@ -27,6 +27,14 @@ fn abridged(text: &str) -> String {
     excerpt
 }
 
+/// Replaces each word that has a digit. Counts, times and addresses differ between two runs with the same failure.
+pub(crate) fn masked(text: &str) -> String {
+    let mask = |word| {
+        if str::contains(word, |character: char| character.is_ascii_digit()) { "#" } else { word }
+    };
+    Vec::from_iter(text.split_whitespace().map(mask)).join(" ")
+}
+
 /// Returns a path without the characters that would control a terminal.
 pub(crate) fn file_name(path: &std::path::Path) -> String {
     one_line(&path.to_string_lossy())

@@ -8,42 +8,39 @@ use std::{
 
 use harness::{Date, interrupt, low_level::text::count};
 
-use super::{
-    input::RecordedInput,
-    printer::{Printer, details, remark},
-    suite::Program,
-};
+use super::printer::{Printer, details, remark};
 use crate::{
     cli::arguments::Exec,
     exec::{
-        DEFAULT_SHRINK_TIME, Ending, Output, job::Run, project::SAVE_DIRECTORY, schedule::Schedule,
-        shrink::Shrinker,
+        DEFAULT_SHRINK_TIME, Ending, Output,
+        project::SAVE_DIRECTORY,
+        schedule::Schedule,
+        search::{Failure, Search},
     },
     text::shell_word,
 };
 
-pub(super) struct Failure<'a> {
+pub(super) struct Report<'a> {
     pub(super) arguments: &'a Exec,
-    pub(super) program: &'a Program,
-    pub(super) run: &'a Run,
+    pub(super) search: &'a Search,
+    pub(super) failure: &'a Failure,
     /// Whether it is of tests that no seed has passed.
     pub(super) may_always_fail: bool,
 }
 
-impl Failure<'_> {
-    pub(super) fn report(&self, input: &RecordedInput) {
-        let Output { seed, date, ending, .. } = &self.run.output;
-        let place =
-            self.program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+impl Report<'_> {
+    pub(super) fn print(&self) {
+        let Failure { program, run, .. } = self.failure;
+        let Output { seed, date, ending, .. } = &run.output;
+        let place = program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
         remark(&format!("seed {seed} failed{place}: {ending}"));
-        remark(&describe_start(&self.run.output));
+        remark(&describe_start(&run.output));
 
         // Each run of a command that exceeds a limit takes as long as that allows.
         let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
-        if !time.is_zero() && !matches!(ending, Ending::Exceeded(_)) {
-            self.shrink(time, input);
-        }
-        if self.may_always_fail {
+        let needs_stalls =
+            !time.is_zero() && !matches!(ending, Ending::Exceeded(_)) && self.shrink(time);
+        if self.may_always_fail && !needs_stalls {
             remark(
                 "no seed has passed, so this need not be a race: check that the tests pass without orrery-sim",
             );
@@ -56,28 +53,28 @@ impl Failure<'_> {
             remark(&format!("interrupted by {signal}; shrink it again with: {command}"));
         }
 
-        let flag = if self.arguments.no_breakpoints { " --no-breakpoints" } else { "" };
-        let command = self.repeating_command(&format!("{source}{flag}"));
+        let command = self.repeating_command(&format!("{source}{}", stall_flags(self.arguments)));
         remark(&format!("repeat it with: {command}"));
     }
 
-    fn shrink(&self, time: Duration, input: &RecordedInput) {
+    /// Returns whether the failure needs a stall.
+    fn shrink(&self, time: Duration) -> bool {
         let mut printer = Printer::new(false, false);
         let mut progress =
             |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
 
-        match Shrinker::new(&self.program.job, self.run, time, &|| input.open(), &mut progress)
-            .shrink()
-        {
-            Some(race) => {
-                remark(&race.summary());
-                details(&race.lines);
-                self.save(&race.schedule);
-            }
-            None => remark(
+        let Some(race) =
+            self.failure.shrink(&self.search.input, self.search.jobs, time, &mut progress)
+        else {
+            remark(
                 "a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints",
-            ),
-        }
+            );
+            return false;
+        };
+        remark(&race.summary());
+        details(&race.lines);
+        self.save(&race.schedule);
+        !race.schedule.stalls().is_empty()
     }
 
     /// Saves the stalls to which the seed has shrunk, if there are any, and prints the command that runs them.
@@ -107,7 +104,7 @@ impl Failure<'_> {
 
     /// Returns the command that runs the same program once. `source` has the flags that choose the run.
     fn repeating_command(&self, source: &str) -> String {
-        command_with(self.arguments, self.program.name.as_deref(), source)
+        command_with(self.arguments, self.failure.program.name.as_deref(), source)
     }
 }
 
@@ -152,57 +149,22 @@ pub(super) fn search_flags(arguments: &Exec) -> String {
     flags
         .extend(arguments.shrink_time.map(|time| format!(" --shrink-time {}ms", time.as_millis())));
     flags.extend(arguments.cores.iter().map(|path| format!(" --cores {}", shell_word(path))));
-    flags.extend(arguments.no_breakpoints.then_some(" --no-breakpoints"));
+    flags + &stall_flags(arguments)
+}
+
+/// Returns the flags that change the stalls of a seed, each after a space.
+fn stall_flags(arguments: &Exec) -> String {
+    let mut flags = String::new();
+    flags.extend(arguments.max_delay.map(|time| format!(" --max-delay {}ms", time.as_millis())));
+    flags.extend(arguments.machine.no_breakpoints.then_some(" --no-breakpoints"));
     flags
 }
 
 /// Returns the command that runs the same programs, or `only` one of them. `source` has the flags that choose the runs.
 pub(super) fn command_with(arguments: &Exec, only: Option<&str>, source: &str) -> String {
-    // Every field is named, so that a new flag cannot be dropped.
-    let Exec {
-        seed: _,
-        date: _,
-        seeds: _,
-        time: _,
-        jobs: _,
-        shrink_time: _,
-        stalls: _,
-        only: _,
-        no_breakpoints: _,
-        env,
-        read_only,
-        timeout,
-        disk,
-        memory,
-        calls: _,
-        cores: _,
-        verbose: _,
-        image,
-        mount,
-        entrypoint,
-        user,
-        workdir,
-        command,
-    } = arguments;
-
-    let mut words = vec![format!("orrery-sim exec {source}")];
-    words.extend(only.map(|name| format!("--only {}", shell_word(name.as_ref()))));
-    words.extend(env.iter().map(|variable| format!("--env {}", shell_word(variable.as_ref()))));
-    words.extend(read_only.iter().map(|path| format!("--read-only {}", shell_word(path))));
-    words.extend(timeout.map(|limit| format!("--timeout {}ms", limit.as_millis())));
-    words.extend(disk.map(|bytes| format!("--disk {bytes}")));
-    words.extend(memory.map(|bytes| format!("--memory {bytes}")));
-
-    let options =
-        [("image", image), ("entrypoint", entrypoint), ("user", user), ("workdir", workdir)];
-    for (flag, value) in options {
-        words.extend(value.iter().map(|value| format!("--{flag} {}", shell_word(value.as_ref()))));
-    }
-    words.extend(mount.iter().map(|mount| format!("--mount {}", shell_word(mount.as_ref()))));
-
-    words.push("--".into());
-    words.extend(command.iter().map(|word| shell_word(word.as_ref())));
-    words.join(" ")
+    let only =
+        only.map(|name| format!(" --only {}", shell_word(name.as_ref()))).unwrap_or_default();
+    format!("orrery-sim exec {source}{only} {}", arguments.target().shell_words())
 }
 
 /// Creates a directory if it is missing, with the tag that keeps later runs from copying it.

@@ -1,33 +1,29 @@
 //! `exec`: connects a command to this process's input, outputs and exit code.
 
 mod failure;
-mod input;
-mod printer;
-mod runner;
+pub(super) mod printer;
 mod search;
-mod suite;
-mod workers;
 
 use std::{cell::RefCell, io, process::ExitCode, rc::Rc};
 
 use harness::{Date, low_level::text::count};
 
-pub(super) use self::runner::run_as_hook;
 use self::{
     failure::{create_tagged_directory, describe_start},
-    input::RecordedInput,
     printer::{BROKEN_PIPE, Printer, details, remark},
-    runner::{NO_TEST, Tally},
     search::{search, seeds_of},
-    suite::Suite,
 };
 use super::arguments::Exec;
 use crate::{
     exec::{
         Ending,
+        input::RecordedInput,
         job::{Observation, Run},
-        schedule::Schedule,
-        shrink::describe,
+        race::describe,
+        runner::NO_TEST,
+        schedule::{DEFAULT_MAX_DELAY, Schedule},
+        suite::{Preparation, Suite},
+        summary::Summary,
     },
     supervision::Input,
 };
@@ -51,11 +47,12 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
         create_tagged_directory(directory)
             .map_err(|error| format!("--cores: cannot create {directory:?}: {error}"))?;
     }
-    let suite = Suite::prepare(arguments)?;
+    let suite = prepare(arguments)?;
 
     // The default follows the build, which may create a certificate. A seed that is named without a date must repeat its run on any day.
     let date = given_date.or_else(|| arguments.seed.is_none().then(Date::tomorrow));
-    let schedule = saved.unwrap_or_else(|| Schedule::of_seed(*seeds.start(), date));
+    let max_delay = arguments.max_delay.unwrap_or(DEFAULT_MAX_DELAY);
+    let schedule = saved.unwrap_or_else(|| Schedule::of_seed(*seeds.start(), date, max_delay));
     if let Some(date) = schedule.date.filter(|_| arguments.verbose) {
         remark(&format!("the date is {date}"));
     }
@@ -69,7 +66,24 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     Ok(code.into())
 }
 
-/// Runs the programs until one fails, and returns the ending of the last.
+fn prepare(arguments: &Exec) -> Result<Suite, String> {
+    let target = arguments.target();
+    let preparation =
+        Preparation { only: arguments.only.as_deref(), ..Preparation::new(&target, &remark) };
+    let suite = preparation.prepare()?;
+
+    if arguments.stalls.is_some() && suite.programs.len() > 1 {
+        let names =
+            Vec::from_iter(suite.programs.iter().filter_map(|program| program.name.as_deref()));
+        return Err(format!(
+            "a file of stalls belongs to one test program, so add --only with one of: {}",
+            names.join(", ")
+        ));
+    }
+    Ok(suite)
+}
+
+/// Runs the programs, and returns the ending of the first that fails.
 fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Ending, String> {
     let observation = Observation {
         traces: arguments.calls || arguments.stalls.is_some(),
@@ -86,27 +100,32 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Endi
 
     let mut printer = Printer::new(arguments.verbose, arguments.calls);
     let mut has_tests = false;
+    let mut failure = None;
     for program in &suite.programs {
         if let Some(name) = &program.name {
             remark(&format!("running {name}"));
         }
 
-        let mut tally = Tally::new(suite.runner);
+        let mut summary = Summary::new(suite.runner.clone());
         let run = program.job.run(schedule, &observation, input(), &mut |event| {
-            tally.read(&event);
+            summary.read(&event);
             printer.pass_on(event)
         })?;
         printer.end_run(&run.output);
-        has_tests |= !tally.is_empty();
+        has_tests |= !summary.is_empty();
 
         let ending = run.output.ending.clone();
         report_run(arguments, schedule, run);
         if !ending.is_success() {
-            return Ok(ending);
+            let goes_on = suite.goes_on_after_failure && ending != BROKEN_PIPE;
+            failure.get_or_insert(ending);
+            if !goes_on {
+                break;
+            }
         }
     }
 
-    if has_tests { Ok(Ending::Exited(0)) } else { Err(NO_TEST.into()) }
+    failure.or(has_tests.then_some(Ending::Exited(0))).ok_or_else(|| NO_TEST.into())
 }
 
 /// Describes an ending that the exit code does not show, and the listed stalls.

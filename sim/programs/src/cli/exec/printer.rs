@@ -52,7 +52,7 @@ impl Printer {
             Event::Gap(gap) if self.is_verbose => {
                 line(format!("not checked here: {}", one_line(&gap)))
             }
-            Event::Gap(_) => Ok(()),
+            Event::Gap(_) | Event::Report(_) => Ok(()),
         };
 
         written.map_err(|error| match error.kind() {
@@ -83,7 +83,7 @@ impl Printer {
 }
 
 /// Prints a line of our own among the command's errors.
-pub(super) fn remark(text: &str) {
+pub(in crate::cli) fn remark(text: &str) {
     print_stderr(&format!("orrery-sim: {text}"));
 }
 

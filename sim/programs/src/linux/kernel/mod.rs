@@ -12,7 +12,7 @@
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
 //! | `fs`, `channel` | The tree of paths, with locks and watches; the buffers of pipes |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
-//! | `sdk_messages` | The messages of Antithesis's SDKs that processes are writing |
+//! | `sdk_messages`, `watch` | The messages of Antithesis's SDKs that processes are writing; the notes on single tests |
 
 pub(crate) mod channel;
 pub(crate) mod clock;
@@ -32,3 +32,4 @@ mod sdk_messages;
 pub(crate) mod socket;
 pub(crate) mod state;
 pub(crate) mod threads;
+mod watch;

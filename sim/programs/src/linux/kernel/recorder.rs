@@ -48,6 +48,8 @@ pub(crate) struct Recorder {
     traces: bool,
     is_command: bool,
     buffered_bytes: usize,
+    /// Whether each write to an output ends its step, so that the caller can react to it.
+    pub(crate) is_unbuffered: bool,
     log_bytes: usize,
     gaps: BTreeSet<String>,
     /// The first limit that has made a call fail.
@@ -159,14 +161,14 @@ impl Recorder {
     }
 
     pub(crate) fn emit(&mut self, event: Event) {
-        if let Event::Stdout(bytes) | Event::Stderr(bytes) = &event {
+        if let Event::Stdout(bytes) | Event::Stderr(bytes) | Event::Report(bytes) = &event {
             self.buffered_bytes += bytes.len();
         }
         self.step.events.push(event);
     }
 
     pub(crate) fn is_buffer_full(&self) -> bool {
-        self.buffered_bytes >= MAX_BUFFERED_BYTES
+        self.buffered_bytes >= if self.is_unbuffered { 1 } else { MAX_BUFFERED_BYTES }
     }
 
     /// Notes that the program has ended with a wait status.

@@ -24,6 +24,7 @@ use super::{
     net::stack::NetworkStack,
     recorder::Recorder,
     threads::{process::INIT_ID, table::Threads},
+    watch::Watch,
 };
 use crate::{
     image::container::Container,
@@ -102,6 +103,8 @@ pub(crate) struct Kernel {
     pub(crate) network: NetworkStack,
     pub(crate) entropy: Entropy,
     pub(crate) recorder: Recorder,
+    /// Only a command whose single tests are followed has this.
+    pub(crate) watch: Option<Watch>,
     last_number: u64,
     remains: Arc<Mutex<Option<Remains>>>,
 }
@@ -109,7 +112,7 @@ pub(crate) struct Kernel {
 impl Kernel {
     /// Makes all further random bytes, and the order of threads, follow other seeds.
     pub(crate) fn reseed(&mut self, seed: u64, scheduler_seed: u64) {
-        self.entropy = Entropy::new(seed);
+        self.entropy.reseed(seed);
         self.threads.reseed(scheduler_seed);
     }
 
@@ -153,6 +156,7 @@ impl Kernel {
             network,
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
+            watch: None,
             last_number: 0,
             remains,
         }

@@ -290,6 +290,13 @@ impl Tracee {
         });
     }
 
+    /// Returns the id of the clock and the uptime of each read that its process has made since the clocks were published.
+    pub(crate) fn clock_reads(&self) -> Vec<(u8, u64)> {
+        let mut bytes = [0; vdso::LOGGED_BYTES];
+        self.read(vdso::DATA, &mut bytes)
+            .map_or_else(|_| Vec::new(), |()| vdso::logged_reads(&bytes))
+    }
+
     pub(crate) fn open_for_mapping(&mut self, source: &MappingSource<'_>) -> Result<(), Errno> {
         let access = |is_writable| if is_writable { O_RDWR } else { O_RDONLY };
         let arguments = match *source {

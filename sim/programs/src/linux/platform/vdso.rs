@@ -2,15 +2,20 @@
 //!
 //! The supervisor publishes the time in the library's page. Each read adds [`CLOCK_READ_NS`], and is counted there, so that the node's
 //! clock can follow. After [`MAX_READS`] of them the code makes the system call, so that timers and other threads get their turn.
+//! Each read also logs the id of its clock, so that a search can learn when a test reads the wall clock.
 
 use syscalls::Sysno;
-use zerocopy::{Immutable, IntoBytes};
+use zerocopy::{FromBytes as _, Immutable, IntoBytes};
 
 use super::ptrace::{REGION, RealThread};
 
 /// The address of the [`Data`].
 pub(super) const DATA: u64 = REGION + LIBRARY_BYTES as u64;
 pub(super) const CLOCKS: usize = 8;
+/// The offset of the log from the [`Data`], which it follows. It has one byte for each read, by its number.
+const LOG: u8 = size_of::<Data>() as u8;
+/// The size of the data with the log.
+pub(super) const LOGGED_BYTES: usize = (LOG + MAX_READS) as usize;
 const LIBRARY_BYTES: usize = 0x800;
 const MAX_READS: u8 = 100;
 /// The simulated duration of a read. It stands for the computing between two reads too: runtimes size their loops by that, and
@@ -42,6 +47,15 @@ pub(super) fn shown_uptime(thread: RealThread) -> u64 {
     uptime.saturating_add((next_read.clamp(1, MAX_READS.into()) - 1) * CLOCK_READ_NS)
 }
 
+/// Returns the id of the clock and the uptime of each read since the time was published. `bytes` is the data with the log.
+pub(super) fn logged_reads(bytes: &[u8; LOGGED_BYTES]) -> Vec<(u8, u64)> {
+    let ([next_read, uptime], _) = <[u64; 2]>::read_from_prefix(bytes).expect("the data has both");
+    let read = |number: u64| {
+        (bytes[usize::from(LOG) + number as usize], uptime.saturating_add(number * CLOCK_READ_NS))
+    };
+    (1..next_read.min(MAX_READS.into())).map(read).collect()
+}
+
 fn words(words: &[u64]) -> &[u8] {
     words.as_bytes()
 }
@@ -49,7 +63,13 @@ fn words(words: &[u64]) -> &[u8] {
 /// Assembles a function. It makes the system call `call` if `guard` sets the flags to "above or equal". Otherwise `body` runs,
 /// with the duration of the reads in `rax` and [`DATA`] in `r8`.
 fn function(call: Sysno, guard: &[u8], body: &[&[u8]]) -> Vec<u8> {
+    let log: &[u8] = if call == Sysno::clock_gettime {
+        &[0x41, 0x88, 0x7c, 0x00, LOG] // mov [r8 + rax + LOG], dil
+    } else {
+        &[0x41, 0xc6, 0x44, 0x00, LOG, 0] // mov byte [r8 + rax + LOG], CLOCK_REALTIME
+    };
     let fast_path = [
+        log,
         &[0x49, 0xff, 0x00][..], // inc qword [r8]
         &[0x48, 0x69, 0xc0],     // imul rax, rax, CLOCK_READ_NS
         &(CLOCK_READ_NS as u32).to_le_bytes(),

@@ -19,6 +19,8 @@ pub(crate) enum StandardStream {
     Input(Input),
     Output,
     Error,
+    /// The events of a test runner's plug-in.
+    Report,
     /// An output of a command beside the node's program. That of a process which outlives the command joins the node's log.
     Captured {
         capture: Weak<RefCell<Capture>>,
@@ -38,7 +40,9 @@ impl File for StandardStream {
     fn readiness(&self, _: SignalSet) -> Readiness {
         let events = match self {
             Self::Input(_) => EpollFlags::EPOLLIN,
-            Self::Output | Self::Error | Self::Captured { .. } => EpollFlags::EPOLLOUT,
+            Self::Output | Self::Error | Self::Report | Self::Captured { .. } => {
+                EpollFlags::EPOLLOUT
+            }
         };
         Readiness { events, ..Readiness::ALWAYS }
     }
@@ -61,6 +65,7 @@ impl File for StandardStream {
             Self::Input(_) => return Err(Errno::EBADF),
             Self::Output => context.recorder.emit(Event::Stdout(bytes)),
             Self::Error => context.recorder.emit(Event::Stderr(bytes)),
+            Self::Report => context.recorder.emit(Event::Report(bytes)),
             Self::Captured { capture, is_stdout } => match capture.upgrade() {
                 Some(capture) => {
                     context.recorder.capture(&mut capture.borrow_mut(), &bytes, *is_stdout)?

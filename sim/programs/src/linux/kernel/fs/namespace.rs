@@ -253,6 +253,11 @@ impl Namespace {
         self.temporary_top.with_path(path[1..].into())
     }
 
+    /// Returns the directory that holds the program's changes within one of the host. It is missing if there are none.
+    pub(crate) fn changes_within(&self, path: &str) -> OwnPath {
+        self.temporary_path(path)
+    }
+
     /// Returns the file that takes the changes to the attributes of a made-up one, if there is any.
     pub(crate) fn stand_in_of(&self, location: &Location) -> Option<OwnPath> {
         matches!(location, Location::System(path) if path == SDK_FILE)

@@ -56,7 +56,9 @@ impl Kernel {
             let heads = resumption.loop_heads.clone();
             let Turn { trap, shown_uptime, has_leak } =
                 self.threads.thread().tracee.run(resumption);
-            self.threads.follow_vdso(&mut self.clock, shown_uptime);
+            if self.threads.follow_vdso(&mut self.clock, shown_uptime) {
+                self.note_wall_reads();
+            }
             if has_leak {
                 self.recorder.report(LEAK);
             }

@@ -3,6 +3,7 @@
 pub(crate) mod call;
 mod call_sites;
 mod cores;
+mod delays;
 mod descriptors;
 mod execution;
 mod explanations;
@@ -23,3 +24,4 @@ pub(crate) mod system_files;
 mod terminals;
 mod tracing;
 pub(crate) mod user_memory;
+mod watching;

@@ -1,7 +1,7 @@
 //! The resolution of the paths that a program names, and the files at them.
 
 use harness::guest::{InodeKind, Owner};
-use libc::{S_IFCHR, S_IFDIR, S_IFLNK, S_IFREG};
+use libc::{S_IFCHR, S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 
 use super::{process_files::BEHIND_LINK, system_files::SystemFile};
@@ -243,6 +243,7 @@ impl Kernel {
                 made_up(S_IFLNK | 0o777, text.len())
             }
             SystemFile::SdkOutput => made_up(S_IFREG | 0o666, 0),
+            SystemFile::TestEvents => made_up(S_IFIFO | 0o666, 0),
             SystemFile::Device(_) => made_up(S_IFCHR | 0o666, 0),
             SystemFile::Descriptor(description) => return self.status_of(&description),
         }?;

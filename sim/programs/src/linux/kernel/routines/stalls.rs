@@ -12,6 +12,7 @@ use crate::{
             state::Kernel,
             threads::stalls::{
                 breakpoints::Breakpoint,
+                delays::{Delays, Moment},
                 listed::Runner,
                 odds::{Draw, Pass, max_stall_ns},
                 passes::{EndedCall, Passes},
@@ -88,7 +89,8 @@ impl Kernel {
             // The calls begin new epochs, whose breakpoints move toward the code that runs.
             self.threads.stalls.odds.count_call();
         }
-        if !self.threads.stalls.are_drawn && self.threads.stalls.listed.is_empty() {
+        let stalls = &self.threads.stalls;
+        if !stalls.are_drawn && stalls.listed.is_empty() && stalls.delays.is_none() {
             return false;
         }
 
@@ -98,6 +100,24 @@ impl Kernel {
                 (Call { number, ..Call::default() }.name(), has_waited)
             }
         };
+        let moment = match ended {
+            EndedCall::Start => Moment::Start,
+            EndedCall::Call { has_waited: true, .. } => Moment::WakeUp,
+            EndedCall::Call { .. } => Moment::Call,
+        };
+        if let Some(length_us) = self.pass_moment(moment) {
+            let Runner { number, calls } = self.runner();
+            let place = Place::Call(name);
+            self.delay_thread(Stall {
+                thread: Some(number),
+                place,
+                after_calls: calls,
+                pass: 1,
+                length_us,
+            });
+            return true;
+        }
+
         let stall = if self.threads.stalls.are_drawn {
             self.draw_after_call(name, has_waited)
         } else {
@@ -397,6 +417,23 @@ impl Kernel {
     }
 
     fn stall(&mut self, stall: Stall) {
+        if let Some(length_us) = self.pass_moment(Moment::Instruction) {
+            return self.delay_thread(Stall { length_us, ..stall });
+        }
+        self.stall_and_record(stall);
+    }
+
+    /// Begins a stall of a delay. That of a late thread is recorded once it has its length.
+    fn delay_thread(&mut self, stall: Stall) {
+        if self.threads.stalls.delays.as_ref().is_some_and(Delays::is_late) {
+            self.delay_at(&stall.place, stall.length_us, false);
+            self.begin_hold(stall);
+        } else {
+            self.stall_and_record(stall);
+        }
+    }
+
+    fn stall_and_record(&mut self, stall: Stall) {
         let is_explained = self.threads.stalls.explanation.is_some();
         self.delay_at(&stall.place, stall.length_us, is_explained);
         self.recorder.record_stall(stall);
@@ -413,6 +450,7 @@ impl Kernel {
         self.recorder.hash([instruction, length].as_bytes());
 
         self.trace_stall(place, length_us, is_explained);
+        self.note_span(self.threads.thread_id(), self.clock.now()..self.clock.now() + length, true);
         self.threads.stall(&mut self.clock, length);
     }
 }

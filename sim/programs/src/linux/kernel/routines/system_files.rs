@@ -21,7 +21,7 @@ use crate::{
         },
         platform::feature_names,
     },
-    supervision::{SDK_FILE, USER, USER_PROGRAMS},
+    supervision::{SDK_FILE, USER, USER_PROGRAMS, watch::EVENTS_FILE},
 };
 
 /// The names in `/proc` that depend on the kernel's configuration or on the moment, so that programs expect them to be
@@ -91,6 +91,7 @@ pub(crate) enum SystemFile {
     /// A file of another user's process.
     Forbidden,
     SdkOutput,
+    TestEvents,
     /// The `comm` of a thread, with its present contents.
     ThreadName(Id, String),
     /// An open file of a process that has no path.
@@ -226,6 +227,7 @@ impl Kernel {
 
         match path {
             SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
+            EVENTS_FILE => self.watch.is_some().then_some(SystemFile::TestEvents),
             SDK_LIBRARY => {
                 self.check_sdk_start();
                 None

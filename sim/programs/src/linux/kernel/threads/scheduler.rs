@@ -210,14 +210,17 @@ impl Threads {
         self.yield_to_others();
     }
 
-    /// Moves the clock to the uptime that the vDSO has shown. A program that overwrites the vDSO gains at most a quantum.
-    pub(crate) fn follow_vdso(&mut self, clock: &mut Clock, uptime: u64) {
+    /// Moves the clock to the uptime that the vDSO has shown. A program that overwrites the vDSO gains at most a quantum. Returns
+    /// whether the program has read a clock.
+    pub(crate) fn follow_vdso(&mut self, clock: &mut Clock, uptime: u64) -> bool {
         let (thread, process) = self.thread_and_process();
-        if process.memory.follow_time(uptime) {
+        let has_read = process.memory.follow_time(uptime);
+        if has_read {
             thread.pace.note_clock_read();
             self.repetition.note_clock_read();
             self.spend(clock, uptime.saturating_sub(clock.now()).min(QUANTUM_NS));
         }
+        has_read
     }
 
     /// Lets the current thread run for some nanoseconds.
@@ -306,6 +309,18 @@ impl Threads {
         self.delay(clock, duration);
         self.thread().state = State::Parked(Wait::Stalled);
         self.stalled_until = self.stalled_until.max(clock.now() + duration);
+    }
+
+    /// Makes the stall of a thread end at an earlier uptime.
+    pub(crate) fn shorten_stall(&mut self, clock: &mut Clock, id: Id, end: u64) {
+        let is_stalled = |thread: &Thread| thread.state == State::Parked(Wait::Stalled);
+        if let Some(thread) = self.threads.get_mut(&id).filter(|thread| is_stalled(thread)) {
+            thread.progress.deadline = Some(clock.wake_at(end));
+        }
+
+        let stalled = self.threads.values().filter(|thread| is_stalled(thread));
+        self.stalled_until =
+            stalled.filter_map(|thread| thread.progress.deadline).max().unwrap_or(0);
     }
 
     pub(crate) fn has_stall(&self, clock: &Clock) -> bool {

@@ -114,6 +114,21 @@ impl Threads {
         }
     }
 
+    /// Makes all further choices, and the counts that identify a stall, independent of the calls so far.
+    pub(crate) fn restart_counts(&mut self) {
+        self.reseed(self.choices.seed());
+        for thread in self.threads.values_mut() {
+            thread.position.calls = 0;
+        }
+    }
+
+    /// Makes each process get the exact time at its next turn.
+    pub(crate) fn expire_times(&mut self) {
+        for process in self.processes.values_mut() {
+            process.memory.expire_time();
+        }
+    }
+
     pub(crate) fn cores(&self) -> u64 {
         self.cores
     }

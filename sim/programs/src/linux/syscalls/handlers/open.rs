@@ -16,6 +16,7 @@ use crate::linux::{
             fifo::Fifo,
             regular::{HostFile, TextFile},
             sdk_output::SdkOutput,
+            standard_stream::StandardStream,
             thread_name::ThreadName,
         },
         fs::{
@@ -152,6 +153,7 @@ fn open_existing(kernel: &mut Kernel, location: Location, status: Status, flags:
         (Some(SystemFile::SdkOutput), _) => {
             value(kernel.install(SdkOutput::open(&kernel.recorder, flags), flags)?)
         }
+        (Some(SystemFile::TestEvents), _) => value(kernel.install(StandardStream::Report, flags)?),
         (Some(SystemFile::ThreadName(thread, text)), Location::System(path)) => value(
             kernel.install_as(ThreadName { thread, contents: TextFile(text) }, path, flags)?,
         ),

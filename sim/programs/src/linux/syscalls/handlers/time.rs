@@ -20,6 +20,10 @@ use crate::linux::{
 fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<u64, Errno> {
     kernel.threads.process().memory.expire_time();
 
+    if let (Some(watch), Ok(ClockKind::Wall)) = (&mut kernel.watch, ClockKind::of(clock)) {
+        watch.note_wall_read(kernel.clock.now());
+    }
+
     let time = match ClockKind::of(clock)? {
         ClockKind::Wall | ClockKind::Monotonic => Ok(kernel.clock.read(clock)),
         ClockKind::ProcessTime(id) => kernel.threads.named_process(id).map(|(_, it)| it.cpu_time()),

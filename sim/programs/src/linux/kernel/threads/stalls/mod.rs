@@ -8,6 +8,7 @@
 //! stalls repeats that run, and a shorter list is a simpler run.
 
 pub(crate) mod breakpoints;
+pub(crate) mod delays;
 pub(crate) mod explanation;
 pub(crate) mod listed;
 pub(crate) mod odds;

@@ -197,7 +197,7 @@ impl Odds {
         if self.has_runtime { (size / RUNTIME_DIVISOR).max(points.min(SMALL_GROUP / 2)) } else { 0 }
     }
 
-    fn begin_epoch(&mut self) {
+    pub(crate) fn begin_epoch(&mut self) {
         self.epoch += 1;
         self.before_epoch = self.total;
     }

@@ -1,6 +1,8 @@
 //! The state of a node's stalls.
 
-use super::{explanation::Explanation, listed::ListedStalls, odds::Odds, sites::Sites};
+use super::{
+    delays::Delays, explanation::Explanation, listed::ListedStalls, odds::Odds, sites::Sites,
+};
 use crate::supervision::stall::Stalling;
 
 pub(crate) struct Stalls {
@@ -9,6 +11,7 @@ pub(crate) struct Stalls {
     pub(crate) odds: Odds,
     pub(crate) listed: ListedStalls,
     pub(crate) sites: Sites,
+    pub(crate) delays: Option<Delays>,
     /// While only the choice of an instruction needs a sample of breakpoints: its seed, and the node's own odds.
     lone_choice: Option<(u32, Odds)>,
     /// The number of changes of the sample. Breakpoints and counts from before the latest are void.
@@ -26,6 +29,7 @@ impl Stalls {
             odds: Odds::new(seed),
             listed: ListedStalls::default(),
             sites: Sites::default(),
+            delays: None,
             lone_choice: None,
             period: 0,
             has_breakpoints,

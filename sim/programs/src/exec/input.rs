@@ -19,14 +19,20 @@ struct Recording {
 
 /// The standard input, as far as any run has read it. A command that reads none never waits for it.
 #[derive(Clone, Default)]
-pub(super) struct RecordedInput {
+pub(crate) struct RecordedInput {
     recording: Arc<Mutex<Recording>>,
     position: usize,
 }
 
 impl RecordedInput {
+    /// Creates an input that has these bytes, and never reads the standard input.
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        let recording = Recording { bytes: bytes.to_vec(), has_ended: true };
+        Self { recording: Arc::new(Mutex::new(recording)), position: 0 }
+    }
+
     /// Returns a reader at its start.
-    pub(super) fn open(&self) -> Input {
+    pub(crate) fn open(&self) -> Input {
         Rc::new(RefCell::new(Self { recording: self.recording.clone(), position: 0 }))
     }
 }

@@ -14,7 +14,7 @@ use crate::{host::executable::locate, text::excerpt};
 const MANAGERS: [&str; 6] = ["asdf", "goenv", "mise", "nodenv", "pyenv", "rbenv"];
 
 /// Returns the program that a shim would run here, or `None` for any other program.
-pub(in crate::cli::exec) fn resolve_shim(program: &str) -> Result<Option<PathBuf>, String> {
+pub(crate) fn resolve_shim(program: &str) -> Result<Option<PathBuf>, String> {
     let Ok(shim) = locate(program.as_ref()) else { return Ok(None) };
     let (Some(manager), Some(name)) = (manager_of(&shim), shim.file_name()) else {
         return Ok(None);

@@ -4,7 +4,6 @@
 //! reports a pass. So the tool chooses the programs, their arguments, their variables and their directories, as it always does.
 
 use std::{
-    collections::BTreeMap,
     env,
     fs::{self, File},
     io::{self, Write as _},
@@ -13,11 +12,10 @@ use std::{
     time::SystemTime,
 };
 
-use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempDir};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::tool::run_tool;
+use super::{interface::TestProgram, tool::run_tool};
 use crate::host::{
     aliases::KEPT_PROGRAMS,
     cache::{self, EntryKind},
@@ -37,22 +35,6 @@ const DROPPED_PREFIXES: [&str; 5] =
 /// The prefixes of the variables that cargo sets for a test. We have the same values if a test of that package has started us.
 const PACKAGE_VARIABLES: [&str; 3] = ["CARGO_BIN_EXE_", "CARGO_MANIFEST_", "CARGO_PKG_"];
 const KEPT_PROGRAM: EntryKind = EntryKind { extension: "test", max_bytes: 1 << 30 };
-
-/// A test program, as its tool would start it.
-#[derive(Serialize, Deserialize)]
-pub(in crate::cli::exec) struct TestProgram {
-    pub(in crate::cli::exec) executable: PathBuf,
-    pub(in crate::cli::exec) arguments: Vec<String>,
-    pub(in crate::cli::exec) variables: BTreeMap<String, String>,
-    pub(in crate::cli::exec) directory: PathBuf,
-}
-
-pub(in crate::cli::exec) struct Build {
-    /// Each has a name that is the same in the next build.
-    pub(in crate::cli::exec) programs: Vec<(String, TestProgram)>,
-    /// It holds the executables, if the cache cannot.
-    pub(in crate::cli::exec) scratch: TempDir,
-}
 
 /// The records of one run of a tool.
 pub(super) struct Recording {
@@ -115,7 +97,7 @@ fn is_set_by_tool(name: &str, value: &str) -> bool {
 }
 
 /// Records a test program, if a tool has started this process as its hook.
-pub(in crate::cli) fn run_as_hook() -> Option<Result<ExitCode, String>> {
+pub(crate) fn run_as_hook() -> Option<Result<ExitCode, String>> {
     let records = env::var_os(RECORDS_VARIABLE)?;
     let mut words = env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     words.next().filter(|word| word == HOOK_ARGUMENT)?;

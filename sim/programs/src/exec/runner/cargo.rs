@@ -8,10 +8,11 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    hook::{Build, Recording},
+    hook::Recording,
+    interface::{Build, BuiltProgram, Invocation, Remarks, Runner, number_of, words_of},
     tool::{build_failure, is_flag, run_tool},
 };
-use crate::{cli::exec::printer::remark, host::executable::Executable};
+use crate::host::executable::Executable;
 
 /// The variables that set the runners of the targets whose programs a node can run.
 const RUNNER_VARIABLES: [&str; 2] = [
@@ -43,8 +44,36 @@ const REJECTED_FLAGS: [(&str, &str); 3] = [
     ("--message-format", "the messages of the build are read by orrery-sim"),
 ];
 
+pub(super) struct Cargo;
+
+pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
+    name == "cargo" && subcommand(arguments).is_some()
+}
+
+impl Runner for Cargo {
+    fn name(&self) -> &'static str {
+        "cargo test"
+    }
+
+    fn build(
+        &self,
+        invocation: &Invocation,
+        remarks: Remarks<'_>,
+    ) -> Result<Option<Build>, String> {
+        build(&invocation.program, &invocation.arguments, remarks).map(Some)
+    }
+
+    fn tests_in(&self, line: &str) -> Option<i64> {
+        match words_of(line)[..] {
+            ["test", "result:", _, passed, "passed", ..] => number_of(passed),
+            [_, "test" | "tests", _, "benchmark" | "benchmarks"] => Some(0),
+            _ => None,
+        }
+    }
+}
+
 /// Returns the position of `test` among the arguments of cargo, if that is their subcommand.
-pub(super) fn subcommand(arguments: &[String]) -> Option<usize> {
+fn subcommand(arguments: &[String]) -> Option<usize> {
     let mut words = arguments.iter().map(String::as_str).enumerate();
     while let Some((index, word)) = words.next() {
         if FLAGS_WITH_VALUES.contains(&word) {
@@ -56,7 +85,7 @@ pub(super) fn subcommand(arguments: &[String]) -> Option<usize> {
     None
 }
 
-pub(super) fn build(program: &str, arguments: &[String]) -> Result<Build, String> {
+fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Build, String> {
     let (head, rest) = arguments.split_at(subcommand(arguments).expect("it is `cargo test`") + 1);
     let has_flag = |flags: &[&str]| {
         rest.iter().take_while(|word| *word != "--").any(|word| is_flag(word, flags))
@@ -99,10 +128,15 @@ pub(super) fn build(program: &str, arguments: &[String]) -> Result<Build, String
     // Only the hash in its file's name distinguishes the tests of a library from those of its program.
     let mut programs = Vec::new();
     for program in recording.programs()? {
-        let name = program.executable.file_name().unwrap_or_default().to_string_lossy();
-        programs.push((name.into_owned(), program));
+        let name =
+            program.executable.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        programs.push(BuiltProgram { label: name.clone(), name, program });
     }
-    Ok(Build { programs, scratch: recording.scratch })
+    Ok(Build {
+        programs,
+        goes_on_after_failure: has_flag(&["--no-fail-fast"]),
+        scratch: recording.scratch,
+    })
 }
 
 /// Rejects a build for another machine. Cargo would pass its programs to the user's own runner, which really runs them.

@@ -12,15 +12,13 @@ use std::{
 
 use harness::interrupt::{self, Signal};
 
-use super::input::RecordedInput;
-use crate::{
-    exec::{
-        Ending,
-        job::{Job, Observation, Run, Sink},
-        schedule::Schedule,
-    },
-    supervision::Event,
+use super::{
+    input::RecordedInput,
+    job::{Job, Observation, Run, Sink},
+    outcome::Ending,
+    schedule::Schedule,
 };
+use crate::supervision::Event;
 
 /// A worker that is this many messages ahead waits. With the size of a piece of output, that bounds its memory.
 const MAX_MESSAGES: usize = 1_024;
@@ -54,10 +52,11 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// Starts the runs, each of which is a job with its schedule.
+    /// Starts the runs, each of which is a job with its schedule. A worker ends at its first failure, unless it `goes_on`.
     pub(super) fn start(
         runs: impl Iterator<Item = (Arc<Job>, Schedule)> + Clone + Send + 'static,
         count: usize,
+        goes_on: bool,
         observation: &Observation,
         input: &RecordedInput,
     ) -> Result<Self, String> {
@@ -77,8 +76,9 @@ impl Workers {
                     let run = job.run(&schedule, &observation, input.open(), &mut |event| {
                         send(&sender, event)
                     });
-                    let has_passed = run.as_ref().is_ok_and(|run| run.output.ending.is_success());
-                    if sender.send(Message::End(Box::new(run))).is_err() || !has_passed {
+                    let has_next =
+                        run.as_ref().is_ok_and(|run| goes_on || run.output.ending.is_success());
+                    if sender.send(Message::End(Box::new(run))).is_err() || !has_next {
                         return;
                     }
                 }

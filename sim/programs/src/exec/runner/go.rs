@@ -9,10 +9,11 @@ use std::{
 use harness::low_level::text::print_stderr;
 
 use super::{
-    hook::{Build, Recording},
+    hook::Recording,
+    interface::{Build, BuiltProgram, Invocation, Remarks, Runner},
     tool::{build_failure, is_flag},
 };
-use crate::cli::exec::printer::remark;
+use crate::exec::outcome::Ending;
 
 /// The flags that cannot work, with the reason.
 const REJECTED_FLAGS: [(&[&str], &str); 5] = [
@@ -28,8 +29,49 @@ const REJECTED_FLAGS: [(&[&str], &str); 5] = [
 /// The argument with which Go names a directory that it then deletes. Without it, a program makes its own.
 const COVERAGE_DIRECTORY: &str = "-test.gocoverdir";
 
+pub(super) struct Go;
+
+pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
+    name == "go" && first_flag(arguments).is_some()
+}
+
+impl Runner for Go {
+    fn name(&self) -> &'static str {
+        "go test"
+    }
+
+    fn build(
+        &self,
+        invocation: &Invocation,
+        remarks: Remarks<'_>,
+    ) -> Result<Option<Build>, String> {
+        build(&invocation.program, &invocation.arguments, remarks).map(Some)
+    }
+
+    fn tests_in(&self, line: &str) -> Option<i64> {
+        // Go gives no number. Its warning cancels the `PASS` that follows.
+        if line == "testing: warning: no tests to run" {
+            return Some(-1);
+        }
+
+        // In an image `go test` itself runs, and may print only one line for each package.
+        if line.starts_with("ok  \t") {
+            Some(i64::from(!line.ends_with("[no tests to run]")))
+        } else if line.ends_with("[no test files]") {
+            Some(0)
+        } else {
+            line.ends_with("PASS").then_some(1)
+        }
+    }
+
+    fn exit_code(&self, ending: &Ending) -> u8 {
+        // A panic ends the program with 2, which is our code for a command that cannot start.
+        if matches!(ending, Ending::Exited(1..)) { 1 } else { ending.exit_code() }
+    }
+}
+
 /// Returns the position among the arguments of `go` at which a flag of `test` can be added, if that is their subcommand.
-pub(super) fn first_flag(arguments: &[String]) -> Option<usize> {
+fn first_flag(arguments: &[String]) -> Option<usize> {
     // `-C` must be the first flag, before or after the subcommand.
     let after_directory = |index: usize| match arguments.get(index).map(String::as_str) {
         Some("-C" | "--C") => (index + 2).min(arguments.len()),
@@ -41,7 +83,7 @@ pub(super) fn first_flag(arguments: &[String]) -> Option<usize> {
     (arguments.get(subcommand)? == "test").then(|| after_directory(subcommand + 1))
 }
 
-pub(super) fn build(program: &str, arguments: &[String]) -> Result<Build, String> {
+fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Build, String> {
     let (head, rest) = arguments.split_at(first_flag(arguments).expect("it is `go test`"));
     check_flags(rest)?;
 
@@ -66,12 +108,13 @@ pub(super) fn build(program: &str, arguments: &[String]) -> Result<Build, String
     let mut programs = Vec::new();
     for mut program in recording.programs()? {
         program.arguments.retain(|word| !is_flag(word, &[COVERAGE_DIRECTORY]));
-        programs.push((package_name(&program.directory, &here), program));
+        let name = package_name(&program.directory, &here);
+        programs.push(BuiltProgram { label: name.clone(), name, program });
     }
 
     // Go has started them as their builds ended.
-    programs.sort_by(|(one, _), (other, _)| one.cmp(other));
-    Ok(Build { programs, scratch: recording.scratch })
+    programs.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(Build { programs, goes_on_after_failure: false, scratch: recording.scratch })
 }
 
 fn check_flags(arguments: &[String]) -> Result<(), String> {

@@ -16,7 +16,7 @@ const TOOLS: [&str; 5] = ["cargo", "rustc", "rustdoc", "rustfmt", "rustup"];
 
 /// Returns the variables with which a command finds the installation that it would use on the host, as far as that exists. A command
 /// that is not one of Rust's tools gets none.
-pub(in crate::cli::exec) fn rust_variables(command: &[String]) -> Vec<(&'static str, String)> {
+pub(crate) fn rust_variables(command: &[String]) -> Vec<(&'static str, String)> {
     let Some((_, arguments)) = command.split_first().filter(|(program, _)| is_tool(program)) else {
         return Vec::new();
     };

@@ -1,0 +1,30 @@
+//! The test runners that are known by their commands.
+//!
+//! A runner is one implementation of [`Runner`], in one file, and one row of the [`registry`]. `docs/recipes.md` has the steps.
+//!
+//! | Runner | Runs |
+//! | --- | --- |
+//! | [`cargo`], [`go`] | Once on the host, where it builds the test programs and hands each to our [`hook`] |
+//! | Any other, and each in an image | In each run, with its tests |
+
+mod cargo;
+mod go;
+mod hook;
+pub(crate) mod interface;
+mod node;
+pub(crate) mod plain;
+mod pytest;
+mod python;
+pub(crate) mod registry;
+pub(crate) mod report;
+mod rustup;
+mod shim;
+mod tool;
+mod unittest;
+
+pub(crate) use self::{
+    hook::run_as_hook,
+    interface::{Build, NO_TEST, Remarks, Runner},
+    rustup::rust_variables,
+    shim::resolve_shim,
+};

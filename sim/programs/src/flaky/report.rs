@@ -1,0 +1,150 @@
+//! The result of a search for flaky tests. Its JSON has the same fields.
+
+use std::{fmt, path::PathBuf};
+
+use harness::Date;
+use serde::{Deserialize, Serialize};
+
+/// The verdict on every test of a suite.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The name of the test runner, such as `pytest`.
+    pub runner: String,
+    /// The command that runs the tests.
+    pub command: Vec<String>,
+    /// The day on which most runs have started.
+    pub date: Date,
+    /// The number of runs, each of some or all tests, without the experiments that have named the causes.
+    pub runs: u64,
+    /// The real time of those runs.
+    pub seconds: f64,
+    /// Whether a signal has ended the search early.
+    pub is_interrupted: bool,
+    /// The tests, in their given order.
+    pub tests: Vec<TestReport>,
+    /// The failures that belong to no test, such as a file of tests that cannot be imported.
+    pub errors: Vec<String>,
+    /// The causes that the search could not try, and the calls that the simulator has refused.
+    pub not_checked: Vec<String>,
+}
+
+/// The verdict on one test.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TestReport {
+    /// Its name, which is unique in the report. That of its program precedes it, if there are several.
+    pub name: String,
+    /// The verdict.
+    pub verdict: Verdict,
+    /// How often it has failed under the search's disturbances. That is no forecast for CI.
+    pub rate: Rate,
+    /// The rate that was saved with a failure of an earlier search.
+    pub saved_rate: Option<Rate>,
+    /// Whether it uses threads, processes, timers or randomness, and so has had more runs.
+    pub is_focused: bool,
+    /// The distinct causes of a flaky test, or the failure of a broken one.
+    pub findings: Vec<Finding>,
+    /// For a broken test, the calls that the simulator has refused while it ran.
+    pub refused: Vec<String>,
+}
+
+/// The conclusion from all runs of a test.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It has passed every run.
+    Passed,
+    /// It has passed some runs, and failed others.
+    Flaky,
+    /// It has failed every run, so it is set aside.
+    Broken,
+    /// The runner has skipped it.
+    Skipped,
+    /// The search has ended before its turn.
+    NotRun,
+}
+
+/// The share of a test's runs that have failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Rate {
+    /// The number of runs in which it has failed.
+    pub failures: u64,
+    /// The number of runs in which it has passed or failed.
+    pub runs: u64,
+}
+
+/// The part of a run's plan that a failure needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Cause {
+    /// An order of threads or processes.
+    Race,
+    /// A thread or a process that is late for a timer.
+    Wait,
+    /// Another test before it or beside it, or the lack of one.
+    Order,
+    /// The time on the wall clock.
+    Clock,
+    /// Random numbers, such as the seed of a hash table.
+    Random,
+    /// No experiment has shown the cause.
+    Unknown,
+}
+
+/// One way in which a test fails.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Its cause.
+    pub cause: Cause,
+    /// The condition of the failure in a few words, such as `fails across midnight`.
+    pub summary: String,
+    /// For a wait, the least delay that makes it fail, in microseconds.
+    pub margin_us: Option<u64>,
+    /// For an order, the tests that the summary refers to.
+    pub other_tests: Vec<String>,
+    /// The lines that describe its stalls, and the threads of a hang.
+    pub details: Vec<String>,
+    /// The assertion or the crash in its first line, and then the runner's details: at most 4 KiB.
+    pub message: String,
+    /// The file and the line of the assertion, if the runner has reported them.
+    pub place: Option<String>,
+    /// Whether the experiments have ended before their time.
+    pub is_done: bool,
+    /// The file of the plan that repeats it, if one was saved.
+    pub file: Option<PathBuf>,
+    /// The periods in which threads have run or stalled during the failing test: the last 4,000 at most.
+    pub timeline: Vec<Period>,
+}
+
+/// A period in which one thread has run or stalled. Between its periods a thread waits.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Period {
+    /// The thread, such as `thread 1002 (worker)`.
+    pub thread: String,
+    /// Its start, in nanoseconds since the test has begun.
+    pub start_ns: u64,
+    /// Its end.
+    pub end_ns: u64,
+    /// Whether the thread has stalled, and not run.
+    pub is_stall: bool,
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Race => "race",
+            Self::Wait => "wait",
+            Self::Order => "order",
+            Self::Clock => "clock",
+            Self::Random => "random",
+            Self::Unknown => "unknown",
+        })
+    }
+}

@@ -1,0 +1,33 @@
+//! The terms in which a search follows the single tests of a command.
+
+use std::time::Duration;
+
+/// The directory that holds a runner's plug-ins and reports. Every node has `/dev/shm` in memory, also in an image.
+pub(crate) const SUPPORT_DIRECTORY: &str = "/dev/shm/orrery-sim";
+/// The file to which a plug-in writes its events. It exists only in a watched run.
+pub(crate) const EVENTS_FILE: &str = "/dev/orrery-sim-events";
+
+/// The totals of a machine since its start.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub(crate) uptime: Duration,
+    /// The part of that in which some thread has run.
+    pub(crate) busy: Duration,
+    /// The numbers of the threads and processes that have started, and of the calls that have waited.
+    pub(crate) threads: u64,
+    pub(crate) waits: u64,
+    /// The number of requests for random bytes.
+    pub(crate) random_draws: u64,
+}
+
+/// A period in which one thread has run or stalled.
+#[derive(Clone)]
+pub(crate) struct Span {
+    pub(crate) thread: u32,
+    /// The thread's description, such as `thread 1002 (worker)`.
+    pub(crate) label: String,
+    /// Its uptimes.
+    pub(crate) start: Duration,
+    pub(crate) end: Duration,
+    pub(crate) is_stall: bool,
+}
