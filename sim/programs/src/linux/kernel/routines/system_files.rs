@@ -49,7 +49,7 @@ const DEVICE_NAMES: [&str; 13] = [
 ];
 
 /// The files of `/proc` that belong to no process. Its directories and their listings follow from these.
-const MACHINE_FILES: [&str; 29] = [
+const MACHINE_FILES: [&str; 30] = [
     "cpuinfo",
     "filesystems",
     "loadavg",
@@ -72,6 +72,7 @@ const MACHINE_FILES: [&str; 29] = [
     "sys/kernel/random/uuid",
     "sys/net/core/somaxconn",
     "sys/net/ipv4/ip_local_port_range",
+    "sys/net/ipv4/ip_unprivileged_port_start",
     "sys/vm/max_map_count",
     "sys/vm/overcommit_memory",
     "thread-self",
@@ -198,6 +199,7 @@ fn fixed_file(path: &str, cores: u64, memory_bytes: u64) -> Option<SystemFile> {
         "/proc/sys/kernel/pid_max" => "4194304\n".into(),
         "/proc/sys/fs/pipe-max-size" => "1048576\n".into(),
         "/proc/sys/net/ipv4/ip_local_port_range" => "32768\t60999\n".into(),
+        "/proc/sys/net/ipv4/ip_unprivileged_port_start" => "0\n".into(),
         "/proc/sys/fs/file-max" => format!("{MAX_DESCRIPTORS}\n"),
         "/proc/sys/fs/inotify/max_queued_events" => format!("{MAX_INOTIFY_EVENTS}\n"),
         "/proc/sys/fs/inotify/max_user_instances" => format!("{MAX_INOTIFY_INSTANCES}\n"),
