@@ -110,6 +110,12 @@ impl Supervisor {
     /// Sets the clocks, and runs threads until all wait or the quantum is used up.
     pub(crate) fn run(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
         let kernel = &mut self.kernel;
+        if kernel.clock.misses_jump(uptime, wall) {
+            kernel.recorder.report(
+                "has set a wait or a timer by the wall clock, which a jump of that clock does not move",
+            );
+        }
+
         kernel.clock.synchronize(uptime, wall);
         kernel.recorder.begin_step(traces);
         let quantum_end = uptime.as_nanos() as u64 + QUANTUM_NS;

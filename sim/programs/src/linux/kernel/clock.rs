@@ -23,6 +23,11 @@ pub(crate) fn latency_of(length: u64) -> u64 {
     TIMER_SLACK_NS + (length / LENGTH_PER_LATENCY).min(MAX_FURTHER_LATENCY_NS)
 }
 
+/// Returns the wall clock at uptime zero. Both clocks drift alike, so only a jump changes it.
+fn epoch_of(uptime: Duration, wall: Duration) -> u64 {
+    wall.saturating_sub(uptime).as_nanos() as u64
+}
+
 /// The state of the clocks at one moment.
 #[derive(Clone, Copy)]
 pub(crate) struct Reading {
@@ -125,6 +130,8 @@ pub(crate) struct Clock {
     monotonic_start: u64,
     /// No deadline is earlier than this.
     next_deadline: u64,
+    /// The latest uptime at which a wait for a time on the wall clock ends. That wait may have been cut short.
+    wall_waits_end: u64,
     /// The timers of the timerfds.
     timers: Vec<Weak<RefCell<Timer>>>,
 }
@@ -135,6 +142,7 @@ impl Clock {
             reading: Reading { uptime, epoch: 0 },
             monotonic_start,
             next_deadline: 0,
+            wall_waits_end: 0,
             timers: Vec::new(),
         }
     }
@@ -153,9 +161,24 @@ impl Clock {
     }
 
     /// Returns the timeout that ends at a time on a clock. If that has passed by less than the slack, a thread still waits, as on Linux.
-    pub(crate) fn timeout_until(&self, clock: clockid_t, time: u64) -> u64 {
+    pub(crate) fn timeout_until(&mut self, clock: clockid_t, time: u64) -> u64 {
         let now = self.read(clock);
-        time.saturating_sub(now).max((time.saturating_add(TIMER_SLACK_NS) > now).into())
+        let timeout = time.saturating_sub(now);
+
+        self.note_absolute_wait(clock, timeout);
+        timeout.max((time.saturating_add(TIMER_SLACK_NS) > now).into())
+    }
+
+    /// Notes that a wait or a timer depends on the time of a clock for some duration.
+    pub(crate) fn note_absolute_wait(&mut self, clock: clockid_t, duration: u64) {
+        if matches!(ClockKind::of(clock), Ok(ClockKind::Wall)) {
+            self.wall_waits_end = self.wall_waits_end.max(self.now().saturating_add(duration));
+        }
+    }
+
+    /// Returns whether these readings show a jump of the wall clock that a wait should follow. None does, as deadlines are uptimes.
+    pub(crate) fn misses_jump(&self, uptime: Duration, wall: Duration) -> bool {
+        self.now() < self.wall_waits_end && epoch_of(uptime, wall) != self.reading.epoch
     }
 
     pub(crate) fn reading(&self) -> Reading {
@@ -171,7 +194,7 @@ impl Clock {
     pub(crate) fn synchronize(&mut self, uptime: Duration, wall: Duration) {
         self.reading = Reading {
             uptime: self.now().max(uptime.as_nanos() as u64),
-            epoch: wall.saturating_sub(uptime).as_nanos() as u64,
+            epoch: epoch_of(uptime, wall),
         };
     }
 

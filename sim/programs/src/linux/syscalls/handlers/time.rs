@@ -1,8 +1,9 @@
 //! Clocks and sleeps.
 
 use libc::{
-    CLOCK_MONOTONIC, CLOCK_REALTIME, RUSAGE_CHILDREN, RUSAGE_SELF, RUSAGE_THREAD, TIMER_ABSTIME,
-    c_int, clockid_t,
+    CLOCK_MONOTONIC, CLOCK_MONOTONIC_COARSE, CLOCK_MONOTONIC_RAW, CLOCK_REALTIME,
+    CLOCK_REALTIME_COARSE, RUSAGE_CHILDREN, RUSAGE_SELF, RUSAGE_THREAD, TIMER_ABSTIME, c_int,
+    clockid_t,
 };
 use nix::errno::Errno;
 use zerocopy::FromZeros as _;
@@ -34,6 +35,11 @@ fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<u64, Errno> {
 
 /// Requires a clock that moves while all threads wait.
 pub(super) fn check_timer_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<(), Errno> {
+    // On Linux these can only be read.
+    if matches!(clock, CLOCK_MONOTONIC_RAW | CLOCK_MONOTONIC_COARSE | CLOCK_REALTIME_COARSE) {
+        return Err(Errno::EOPNOTSUPP);
+    }
+
     match ClockKind::of(clock)? {
         ClockKind::Wall | ClockKind::Monotonic => Ok(()),
         ClockKind::ProcessTime(_) | ClockKind::ThreadTime(_) => {
