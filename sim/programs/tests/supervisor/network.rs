@@ -66,6 +66,7 @@ cases!(
     refused_datagram_joins_the_error_queue,
     unfragmented_datagram_must_fit_the_link,
     bind_can_leave_the_port_to_connect,
+    free_bind_takes_an_own_address,
 );
 
 #[test]
@@ -88,6 +89,13 @@ fn low_port_is_granted_to_a_command_and_reported() {
 
     assert_eq!(output.stdout, b"done\n");
     assert!(output.not_checked.join("\n").contains("below 1024"), "{:?}", output.not_checked);
+}
+
+#[test]
+fn free_bind_of_a_foreign_address_is_refused_and_reported() {
+    require_support!();
+    let gaps = Test::of(probe("free_bind_of_a_foreign_address")).repeats().join("\n");
+    assert!(gaps.contains("IP_FREEBIND"), "{gaps}");
 }
 
 #[test]

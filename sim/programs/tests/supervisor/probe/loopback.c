@@ -142,7 +142,21 @@ CASE(unfragmented_datagram_must_fit_the_link) {
 }
 
 CASE(low_port) {
+    CHECK(reads(open("/proc/sys/net/ipv4/ip_unprivileged_port_start", O_RDONLY), "0\n"));
     bound_to(address_of("127.0.0.1", "1"), SOCK_STREAM);
+}
+
+CASE(free_bind_takes_an_own_address) {
+    int fd = new_tcp();
+    CHECK(set_option(fd, IPPROTO_IP, IP_FREEBIND, 1) == 0);
+    listener_at(fd, "127.0.0.1");
+}
+
+CASE(free_bind_of_a_foreign_address) {
+    struct addrinfo *address = address_of("192.0.2.1", "0");
+    int fd = new_tcp();
+    CHECK(set_option(fd, IPPROTO_IP, IP_FREEBIND, 1) == 0);
+    FAILS(bind(fd, address->ai_addr, address->ai_addrlen), EADDRNOTAVAIL);
 }
 
 CASE(bind_can_leave_the_port_to_connect) {

@@ -8,8 +8,8 @@ use std::{
 
 use harness::{NodeId, guest::IpHeader};
 use libc::{
-    AF_INET6, IP_BIND_ADDRESS_NO_PORT, IPPROTO_IP, IPPROTO_IPV6, IPV6_V6ONLY, SO_REUSEADDR,
-    SO_REUSEPORT, SOL_SOCKET, c_int,
+    AF_INET6, IP_BIND_ADDRESS_NO_PORT, IP_FREEBIND, IPPROTO_IP, IPPROTO_IPV6, IPV6_V6ONLY,
+    SO_REUSEADDR, SO_REUSEPORT, SOL_SOCKET, c_int,
 };
 use nix::errno::Errno;
 
@@ -33,6 +33,8 @@ pub(super) struct LocalAddress {
     requested: SocketAddr,
     /// Whether `bind` leaves the choice of a port to the first use.
     defers_port: bool,
+    /// Whether Linux would let it bind an address that the machine lacks.
+    binds_freely: bool,
     binding: Binding,
     reservation: Option<Rc<Reservation>>,
 }
@@ -51,14 +53,28 @@ impl LocalAddress {
             reuses_port: false,
             is_listening: false,
         };
-        Self { is_ipv6, requested: address, defers_port: false, binding, reservation: None }
+        Self {
+            is_ipv6,
+            requested: address,
+            defers_port: false,
+            binds_freely: false,
+            binding,
+            reservation: None,
+        }
     }
 
     /// Returns the address of a connection that this listener has accepted.
     pub(super) fn of_connection(&self, network: &mut NetworkStack, address: SocketAddr) -> Self {
         let binding = Binding { address, is_listening: false, ..self.binding };
         let reservation = Some(network.ports.reserve(binding));
-        Self { is_ipv6: self.is_ipv6, requested: address, defers_port: false, binding, reservation }
+        Self {
+            is_ipv6: self.is_ipv6,
+            requested: address,
+            defers_port: false,
+            binds_freely: false,
+            binding,
+            reservation,
+        }
     }
 
     fn update(&mut self, change: impl FnOnce(&mut Binding)) {
@@ -70,6 +86,7 @@ impl LocalAddress {
 
     pub(super) fn configure(&mut self, options: &Options) {
         self.defers_port = options.is_on(IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT);
+        self.binds_freely = options.is_on(IPPROTO_IP, IP_FREEBIND);
         self.update(|binding| {
             binding.is_ipv6_only = options.is_on(IPPROTO_IPV6, IPV6_V6ONLY);
             binding.reuses_address = options.is_on(SOL_SOCKET, SO_REUSEADDR);
@@ -118,13 +135,18 @@ impl LocalAddress {
             return context.recorder.refuse("multicast", Errno::EADDRNOTAVAIL);
         }
         if !context.network.hosts().is_own(address.ip()) {
+            if self.binds_freely {
+                let what = "an address of another machine, despite IP_FREEBIND";
+                return context.recorder.refuse(what, Errno::EADDRNOTAVAIL);
+            }
             return Err(Errno::EADDRNOTAVAIL);
         }
         if self.is_bound() || address.is_ipv4() && self.binding.is_ipv6_only {
             return Err(Errno::EINVAL);
         }
 
-        // Any user may take such a port, as in a container. Servers rely on that, but a test may expect the refusal.
+        // Any user may take such a port, as under Docker's `ip_unprivileged_port_start` of 0. A command of the host is never root
+        // here, so a refusal would fail each suite that takes port 80 as root or in a container. But a test may expect it.
         let is_privileged = PRIVILEGED_PORTS.contains(&address.port());
         if is_privileged && context.sender.user != 0 && context.recorder.is_command() {
             context

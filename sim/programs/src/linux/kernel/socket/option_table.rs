@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use libc::{
-    IP_BIND_ADDRESS_NO_PORT, IP_MTU_DISCOVER, IP_MULTICAST_ALL, IP_MULTICAST_LOOP,
+    IP_BIND_ADDRESS_NO_PORT, IP_FREEBIND, IP_MTU_DISCOVER, IP_MULTICAST_ALL, IP_MULTICAST_LOOP,
     IP_MULTICAST_TTL, IP_PKTINFO, IP_RECVERR, IP_RECVTOS, IP_RECVTTL, IP_TOS, IP_TTL, IPPROTO_IP,
     IPPROTO_IPV6, IPPROTO_TCP, IPV6_DONTFRAG, IPV6_MTU_DISCOVER, IPV6_MULTICAST_ALL,
     IPV6_MULTICAST_HOPS, IPV6_MULTICAST_LOOP, IPV6_RECVERR, IPV6_RECVHOPLIMIT, IPV6_RECVPKTINFO,
@@ -57,6 +57,8 @@ fn effective(level: c_int, name: c_int) -> Option<Definition> {
         | (IPPROTO_IPV6, IPV6_V6ONLY | IPV6_RECVPKTINFO | IPV6_RECVHOPLIMIT | IPV6_RECVTCLASS) => {
             flag(false)
         }
+        // MariaDB sets it on every listener. It matters only to a `bind` of a foreign address, which is reported.
+        (IPPROTO_IP, IP_FREEBIND) => flag(false),
         (IPPROTO_IP, IP_MTU_DISCOVER) | (IPPROTO_IPV6, IPV6_MTU_DISCOVER) => number(1, 0..=5),
         (IPPROTO_IP, IP_TTL) => Definition { values: Values::Byte { min: 1 }, ..byte(64) },
         (IPPROTO_IPV6, IPV6_UNICAST_HOPS) => byte(64),
