@@ -53,6 +53,7 @@ cases!(
     close_does_not_wake_a_reader,
     robust_mutexes,
     posix_timers,
+    timers_check_their_flags_and_clocks,
     clocks,
     system_v_segments,
     system_v_semaphores,

@@ -28,6 +28,36 @@ fn timers_fire_a_little_late() {
     }
 }
 
+/// Returns whether a sweep reports that a kind of wait has missed a jump of the wall clock.
+fn misses_jump(kind: &str, has_jumps: bool) -> bool {
+    let test = Test::new(|sim| {
+        let role = probe("long_wait").env("WAIT", kind).role("node", 1..=1);
+        sim.role(role).clock_jumps(has_jumps).without_crashes().seeds(8).aimed_runs(1)
+    });
+    let summary = test.sim.run().unwrap_or_else(|failure| panic!("{failure}"));
+    summary.not_checked.concat().contains("a jump of that clock")
+}
+
+#[test]
+fn jump_of_the_wall_clock_is_reported_if_a_wait_should_follow_it() {
+    require_support!();
+    for kind in ["sleep", "timer"] {
+        assert!(misses_jump(kind, true), "{kind}");
+    }
+
+    assert!(!misses_jump("relative", true));
+    assert!(!misses_jump("sleep", false));
+}
+
+#[test]
+fn cancel_on_set_is_reported_only_where_the_clock_can_jump() {
+    require_support!();
+    let gaps = Test::of(probe("watch_for_a_jump")).repeats().concat();
+    assert!(gaps.contains("does not cancel"), "{gaps}");
+
+    assert_eq!(run("watch_for_a_jump").not_checked, [""; 0]);
+}
+
 /// Libraries take a time of zero for a broken file system.
 #[test]
 fn directory_of_the_host_has_the_time_of_its_files() {

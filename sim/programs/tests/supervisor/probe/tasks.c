@@ -131,6 +131,33 @@ CASE(posix_timers) {
     CHECK(read(fd, &expiries, 8) == 8 && expiries == 3 && timerfd_gettime(fd, &present) == 0 && present.it_value.tv_sec <= 500);
 }
 
+CASE(timers_check_their_flags_and_clocks) {
+    struct itimerspec setting = {.it_value = {0, 1}};
+    long expiries, fd = timerfd_create(CLOCK_REALTIME, 0);
+    FAILS(timerfd_settime(fd, 4, &setting, NULL), EINVAL);
+    FAILS(timerfd_settime(-1, 4, &setting, NULL), EINVAL);
+
+    // This flag changes nothing for a relative timer.
+    CHECK(timerfd_settime(fd, TFD_TIMER_CANCEL_ON_SET, &setting, NULL) == 0);
+    CHECK(read(fd, &expiries, sizeof expiries) == sizeof expiries && expiries == 1);
+
+    int timer;
+    clockid_t only_readable[] = {CLOCK_MONOTONIC_RAW, CLOCK_MONOTONIC_COARSE, CLOCK_REALTIME_COARSE};
+    for (int index = 0; index < 3; index++) {
+        CHECK(clock_nanosleep(only_readable[index], 0, &setting.it_value, NULL) == EOPNOTSUPP);
+        FAILS(syscall(SYS_timer_create, only_readable[index], NULL, &timer), EOPNOTSUPP);
+        FAILS(timerfd_create(only_readable[index], 0), EINVAL);
+    }
+
+    // The kernel takes SIGEV_THREAD for SIGEV_SIGNAL, and ignores the flags of these two calls that it does not know.
+    sigset_t set = block(SIGUSR1);
+    struct sigevent event = {.sigev_notify = SIGEV_THREAD, .sigev_signo = SIGUSR1};
+    CHECK(syscall(SYS_timer_create, CLOCK_TAI, &event, &timer) == 0);
+    FAILS(syscall(SYS_timer_settime, timer, 0, NULL, NULL), EINVAL);
+    CHECK(syscall(SYS_timer_settime, timer, 4, &setting, NULL) == 0 && sigwaitinfo(&set, NULL) == SIGUSR1);
+    CHECK(clock_nanosleep(CLOCK_BOOTTIME, 4, &setting.it_value, NULL) == 0);
+}
+
 CASE(clocks) {
     struct timespec time;
     struct timeval now;

@@ -105,3 +105,26 @@ CASE(counting_wait_and_late_failure) {
     sleep(5);
     abort();
 }
+
+// Waits for an hour, in the way that the variable WAIT names. A child keeps the node awake, so that it sees each jump.
+CASE(long_wait) {
+    if (fork() == 0) {
+        while (usleep(100000) == 0) continue;
+    }
+    puts("done");
+    fflush(stdout);
+
+    const char *kind = getenv("WAIT");
+    struct itimerspec hour = {.it_value = {3600, 0}};
+    struct itimerspec end = {.it_value = {time(NULL) + 3600, 0}};
+    int fd = timerfd_create(CLOCK_REALTIME, 0);
+    if (strcmp(kind, "relative") == 0) CHECK(timerfd_settime(fd, 0, &hour, NULL) == 0);
+    if (strcmp(kind, "timer") == 0) CHECK(timerfd_settime(fd, TFD_TIMER_ABSTIME, &end, NULL) == 0);
+    if (strcmp(kind, "sleep") == 0) CHECK(clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, &end.it_value, NULL) == 0);
+    sleep(3600);
+}
+
+CASE(watch_for_a_jump) {
+    int fd = timerfd_create(CLOCK_REALTIME, 0);
+    CHECK(timerfd_settime(fd, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &(struct itimerspec){}, NULL) == 0);
+}

@@ -2,8 +2,8 @@
 
 use libc::{
     CLOCK_BOOTTIME, CLOCK_MONOTONIC, CLOCK_PROCESS_CPUTIME_ID, CLOCK_REALTIME, ITIMER_PROF,
-    ITIMER_REAL, ITIMER_VIRTUAL, SIGALRM, SIGEV_NONE, SIGEV_SIGNAL, SIGEV_THREAD_ID,
-    TFD_TIMER_CANCEL_ON_SET, TIMER_ABSTIME, c_int, clockid_t,
+    ITIMER_REAL, ITIMER_VIRTUAL, SIGALRM, SIGEV_NONE, SIGEV_SIGNAL, SIGEV_THREAD, SIGEV_THREAD_ID,
+    TFD_TIMER_ABSTIME, TFD_TIMER_CANCEL_ON_SET, TIMER_ABSTIME, c_int, clockid_t,
 };
 use nix::errno::Errno;
 
@@ -43,6 +43,8 @@ fn load_setting<const UNIT_NS: u64>(
     // A time that has passed must fire, whereas a delay of zero would disarm the timer.
     let now = kernel.clock.read(clock);
     let delay = first.saturating_sub(now).max(1);
+
+    kernel.clock.note_absolute_wait(clock, if period > 0 { u64::MAX } else { delay });
     Ok(Schedule { delay, period, lateness: now + delay - first })
 }
 
@@ -109,7 +111,8 @@ pub(crate) fn timer_create(
         SIGEV_NONE => true,
         _ if !(1..=MAX_SIGNAL).contains(&number) => false,
         SIGEV_THREAD_ID => kernel.threads.threads_of(kernel.threads.process_id()).contains(&thread),
-        _ => notification == SIGEV_SIGNAL,
+        // The C library starts the thread of SIGEV_THREAD. The kernel only sends the signal.
+        _ => matches!(notification, SIGEV_SIGNAL | SIGEV_THREAD),
     };
     if !is_valid {
         return Err(Errno::EINVAL);
@@ -131,6 +134,10 @@ pub(crate) fn timer_settime(
     new: UserPtr<Itimerspec>,
     old: UserPtr<Itimerspec>,
 ) -> Outcome {
+    if new.is_null() {
+        return Err(Errno::EINVAL);
+    }
+
     let clock = posix_timer(&mut kernel.threads, id)?.clock_id;
     let schedule = load_setting(kernel, new, clock, flags)?;
 
@@ -172,13 +179,21 @@ pub(crate) fn timerfd_settime(
     new: UserPtr<Itimerspec>,
     old: UserPtr<Itimerspec>,
 ) -> Outcome {
+    const ALL_FLAGS: c_int = TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET;
+    if flags & !ALL_FLAGS != 0 {
+        return Err(Errno::EINVAL);
+    }
+
     let description = kernel.description(fd)?;
     let mut file = description.downcast::<TimerFd>().ok_or(Errno::EINVAL)?;
-    if flags & TFD_TIMER_CANCEL_ON_SET != 0 {
+    let schedule = load_setting(kernel, new, file.clock_id(), flags)?;
+
+    // Linux cancels only an absolute timer on the wall clock, and a command's clock never jumps. The report cannot wait for a
+    // jump, because an idle node sleeps through one that is reverted.
+    if flags == ALL_FLAGS && file.clock_id() == CLOCK_REALTIME && !kernel.recorder.is_command() {
         kernel.recorder.report("has a timerfd that a jump of the clock does not cancel");
     }
 
-    let schedule = load_setting(kernel, new, file.clock_id(), flags)?;
     let before = file.arm(&mut kernel.clock, schedule);
     kernel.store_optional(old, &before.setting(&kernel.clock))
 }
