@@ -45,20 +45,24 @@ fn assert_healthy(project: Option<Project>, command: &str) {
 #[test]
 #[ignore = "installs tornado; run by `cargo verify --long`"]
 fn tornado_passes() {
-    // One test of `tcpclient` needs a machine on which only root can bind port 1.
     let modules = [
         "httpserver",
         "ioloop",
         "iostream",
         "netutil",
         "simple_httpclient",
+        "tcpclient",
         "tcpserver",
         "websocket",
     ];
     let modules = modules.map(|module| format!("tornado.test.{module}_test")).join(" ");
 
-    // The installed package has the tests too, and their bytecode.
-    let project = Project::from_sdist("tornado", "6.5.7", &[], "rm -r tornado");
+    // The installed package has the tests too, and their bytecode. One is disabled, since unittest cannot leave it out: it needs
+    // a machine that refuses port 1, so it fails in Docker too, for any user but root.
+    let prepare = "rm -r tornado
+        sed -i 's/def test_source_port_fail/def disabled/' ../venv/lib/*/site-packages/tornado/test/tcpclient_test.py
+        ../venv/bin/python -m compileall -q ../venv/lib/*/site-packages/tornado/test";
+    let project = Project::from_sdist("tornado", "6.5.7", &[], prepare);
     assert_healthy(project, &format!("python -m unittest {modules}"));
 }
 

@@ -10,10 +10,13 @@ const PYTEST: &str = "pytest==9.0.2";
 fn pexpect_passes() {
     let Some(project) = Project::from_sdist("pexpect", "4.9.0", &[PYTEST], "true") else { return };
 
-    // `test_interact` is left out. It loses a child's last output if that ends before `interact` has read it.
-    let files = ["ctrl_chars", "expect", "isalive", "misc", "popen_spawn", "run", "winsize"]
-        .map(|name| format!("tests/test_{name}.py"));
-    let mut words = vec!["python", "-m", "pytest", "-q"];
+    let files =
+        ["ctrl_chars", "expect", "interact", "isalive", "misc", "popen_spawn", "run", "winsize"]
+            .map(|name| format!("tests/test_{name}.py"));
+
+    // `interact` loses the last output of a child that exits before its next poll, on Linux too. With `CI`, pexpect's own
+    // tests do not expect that output.
+    let mut words = vec!["env", "CI=1", "python", "-m", "pytest", "-q"];
     words.extend(files.iter().map(String::as_str));
     project.assert_passes_and_repeats(&words);
 }
