@@ -35,10 +35,6 @@ fn stack_haproxy() {
 #[test]
 #[ignore = "installs MongoDB; run by `cargo verify --long`"]
 fn stack_mongodb() {
-    // It seeds itself with RDRAND wherever it finds that instruction, and then no run repeats.
-    if !fs::read_to_string("/proc/cpuinfo").is_ok_and(|flags| flags.contains("cpuid_fault")) {
-        return tests::skip("MongoDB needs a processor that can trap CPUID (`cpuid_fault`)");
-    }
     assert_runs(Simulation::new("mongodb", &[PYTHON, "mongod"]));
 }
 

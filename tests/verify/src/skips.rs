@@ -4,11 +4,9 @@
 const SKIPPED: &str = "SKIPPED";
 
 /// A part of the message of each skip that no installation can prevent.
-const ACCEPTED: [&str; 3] = [
+const ACCEPTED: [&str; 2] = [
     // Unlike ext4 and XFS, btrfs has no shutdown command in the kernels that we test.
     "no btrfs here: no command forces it to fail",
-    // Many processors and hypervisors cannot trap CPUID.
-    "`cpuid_fault`",
     // Containers often have IPv6 turned off.
     "no IPv6 loopback address",
 ];
