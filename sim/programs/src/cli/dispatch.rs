@@ -7,7 +7,7 @@ use harness::arguments::Command as SimCommand;
 
 use super::{
     arguments::{Cli, Command},
-    check, demo, exec, init, init_from, manual, simulate,
+    check, demo, exec, flaky, init, init_from, manual, simulate,
 };
 use crate::exec::runner::run_as_hook;
 
@@ -38,6 +38,7 @@ fn run(command: Command) -> Result<ExitCode, String> {
         Command::Merge { test, shards } => {
             simulate::command(&test, SimCommand::Merge { files: shards })
         }
+        Command::Flaky(arguments) => flaky::run(&arguments),
         Command::Exec(arguments) => exec::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
         Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),

@@ -5,9 +5,11 @@ mod check;
 mod demo;
 mod dispatch;
 mod exec;
+mod flaky;
 pub(crate) mod fuzz;
 mod init;
 mod init_from;
+mod machine;
 mod manual;
 mod simulate;
 

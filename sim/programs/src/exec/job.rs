@@ -49,7 +49,7 @@ pub(crate) struct Job {
     pub(super) copy: DirectoryCopy,
     pub(super) project: Option<Project>,
     pub(super) copied_program: Option<CopiedProgram>,
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Why it runs in place, unless that was requested.
     pub(crate) copy_failure: Option<String>,
 }

@@ -82,4 +82,4 @@ pub struct Output {
 /// The reason for which a command has no result, such as a missing program or directory.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Error(pub(super) String);
+pub struct Error(pub(crate) String);

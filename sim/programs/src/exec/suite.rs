@@ -94,7 +94,7 @@ impl<'a> Preparation<'a> {
         }
 
         let invocation = self.invocation(&self.target.command, Origin::Host)?;
-        let runner = runner_of(&self.target.command).or_else(|| self.fallback.clone());
+        let runner = self.runner_of(&self.target.command).or_else(|| self.fallback.clone());
         if let Some(runner) = &runner
             && let Some(build) = runner.build(&invocation, self.remarks)?
         {
@@ -104,6 +104,11 @@ impl<'a> Preparation<'a> {
             return Err("--only needs the command `cargo test` or `go test`".into());
         }
         self.of_host(runner, invocation).map(Suite::of_one)
+    }
+
+    /// A command whose report the user names runs as it is, whatever it may be.
+    fn runner_of(&self, command: &[String]) -> Option<Arc<dyn Runner>> {
+        runner_of(command).filter(|_| self.target.results.is_none())
     }
 
     fn invocation(&self, command: &[String], origin: Origin) -> Result<Invocation, String> {
@@ -140,7 +145,7 @@ impl<'a> Preparation<'a> {
 
         // An entrypoint that is not a runner is usually a wrapper, which executes the command.
         let known =
-            [&all[..], command].into_iter().find_map(|words| Some((runner_of(words)?, words)));
+            [&all[..], command].into_iter().find_map(|words| Some((self.runner_of(words)?, words)));
         let (runner, words) = match known {
             Some((runner, words)) => (Some(runner), words),
             None => (self.fallback.clone(), &all[..]),

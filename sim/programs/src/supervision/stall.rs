@@ -8,6 +8,8 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
+use serde::{Deserialize, Serialize};
+
 use super::fields::Fields;
 
 /// The name of the call from which a new thread returns.
@@ -28,7 +30,8 @@ pub(crate) enum Place {
     Generated { address: u64, steps: u64 },
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub(crate) struct Stall {
     /// The thread's number on its node, from zero. Without one, the passes of all threads count.
     pub(crate) thread: Option<u64>,
@@ -141,6 +144,20 @@ impl FromStr for Stall {
                 length_us: fields.number("us", 1, MAX_LENGTH_US)?.ok_or("`us` is missing")?,
             })
         })
+    }
+}
+
+impl TryFrom<String> for Stall {
+    type Error = String;
+
+    fn try_from(line: String) -> Result<Self, String> {
+        line.parse()
+    }
+}
+
+impl From<Stall> for String {
+    fn from(stall: Stall) -> Self {
+        stall.to_string()
     }
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod date;
 pub(crate) mod file;
 pub(crate) mod path;
 
-use harness::low_level::text::one_line;
+use harness::low_level::text::{TIED, one_line};
 
 /// The number of characters of an input that a message quotes.
 const MAX_EXCERPT: usize = 200;
@@ -33,6 +33,12 @@ pub(crate) fn masked(text: &str) -> String {
         if str::contains(word, |character: char| character.is_ascii_digit()) { "#" } else { word }
     };
     Vec::from_iter(text.split_whitespace().map(mask)).join(" ")
+}
+
+/// Gives the source files below the current directory their relative paths, in a line that describes a thread.
+pub(crate) fn with_relative_paths(line: &str) -> String {
+    let here = std::env::current_dir().map(|directory| format!(" at {}/", directory.display()));
+    here.map_or_else(|_| line.into(), |here| line.replace(&here, " at ")).replace(TIED, " ")
 }
 
 /// Returns a path without the characters that would control a terminal.

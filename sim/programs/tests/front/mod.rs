@@ -17,6 +17,7 @@ mod debugging;
 mod examples;
 mod exec;
 mod exports;
+mod flaky;
 mod history;
 mod history_formats;
 mod images;

@@ -2,16 +2,16 @@
 
 use std::{
     collections::BTreeSet,
-    env,
     io::{self, ErrorKind, Write as _},
     time::{Duration, Instant},
 };
 
-use harness::low_level::text::{TIED, one_line, print_stderr};
+use harness::low_level::text::{one_line, print_stderr};
 
 use crate::{
     exec::{Ending, Output},
     supervision::{Event, MAX_GAPS},
+    text::with_relative_paths,
 };
 
 /// The end of a command whose reader has gone: by SIGPIPE, of which a shell prints nothing.
@@ -89,10 +89,7 @@ pub(in crate::cli) fn remark(text: &str) {
 
 /// Prints the lines that belong to a remark.
 pub(super) fn details(lines: &[String]) {
-    // Source files below the current directory get their relative paths.
-    let here = env::current_dir().map(|directory| format!(" at {}/", directory.display()));
     for line in lines {
-        let line = here.as_ref().map_or_else(|_| line.clone(), |here| line.replace(here, " at "));
-        print_stderr(&line.replace(TIED, " "));
+        print_stderr(&with_relative_paths(line));
     }
 }

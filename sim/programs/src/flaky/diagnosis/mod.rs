@@ -1,0 +1,22 @@
+//! The experiments that name the cause of a failure.
+//!
+//! The cause is the part of the failing plan that cannot be returned to that of a passing run. The parts are not quite independent:
+//! without the other tests, a test draws other random numbers, and any change moves the clock. So a part is also drawn again a few
+//! times, before the failure is said to need it or not. The steps are:
+//!
+//! 1. [`clock`] confirms a failure whose clock has made steps.
+//! 2. [`order`] drops the other tests, as far as the failure allows.
+//! 3. [`stalls`] shrinks the stalls, if it needs any. Their least length separates a race from a wait.
+//! 4. Otherwise [`streams`] compares the clock, the random numbers and the order of threads.
+
+mod clock;
+mod conclusion;
+mod lab;
+mod order;
+mod stalls;
+mod streams;
+
+pub(super) use self::{
+    conclusion::{Diagnosis, diagnose},
+    lab::Case,
+};

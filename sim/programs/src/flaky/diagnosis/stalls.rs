@@ -1,0 +1,98 @@
+//! The experiments on the stalls of a failure.
+//!
+//! In a race, another thread only has to get ahead, and computing takes almost no simulated time. In a wait, a timer has to fire. So the
+//! least length with which the stalls still fail the test separates the two, and is the margin of a wait.
+
+use std::time::{Duration, Instant};
+
+use harness::low_level::text::count;
+
+use super::lab::{Condition, Lab};
+use crate::{
+    exec::shrink::{Candidate, Shrinker},
+    flaky::{
+        plan::{Plan, Stalls},
+        report::Cause,
+    },
+    supervision::stall::Stall,
+};
+
+/// The longest stall of a race, beyond its runtime's time slice. It is a thousand system calls, and the shortest sleep of a usual test.
+const MAX_RACE_STALL: Duration = Duration::from_millis(1);
+/// A bisection ends once its bounds differ by this fraction, which fixes two digits.
+const PRECISION_DIVISOR: u64 = 100;
+
+fn plan_of(plan: &Plan, candidate: &Candidate) -> Plan {
+    Plan {
+        threads: candidate.seed as u32,
+        ..plan.with_stalls(Stalls::Listed(candidate.stalls.clone()))
+    }
+}
+
+fn capped(stalls: &[Stall], cap_us: u64) -> Vec<Stall> {
+    stalls
+        .iter()
+        .map(|stall| Stall { length_us: stall.length_us.min(cap_us), ..stall.clone() })
+        .collect()
+}
+
+/// The failure must need its stalls.
+pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
+    let is_delayed = !matches!(lab.plan.stalls, Stalls::Drawn);
+    if !lab.adopt(lab.plan.with_stalls(Stalls::Listed(lab.record.stalls.clone()))) {
+        return if is_delayed {
+            Condition::new(Cause::Wait, "fails if a thread is late")
+        } else {
+            Condition::new(Cause::Race, "fails if threads stall")
+        };
+    }
+    let stalls = shrink(lab);
+
+    let race_us =
+        (MAX_RACE_STALL + lab.case.watcher.subject.abilities.time_slice).as_micros() as u64;
+    let with_cap = |lab: &mut Lab<'_>, cap_us| {
+        lab.adopt(lab.plan.with_stalls(Stalls::Listed(capped(&stalls, cap_us))))
+    };
+    if with_cap(lab, race_us) {
+        let needs =
+            if stalls.is_empty() { "no stall".into() } else { count(stalls.len(), "stall") };
+        return Condition::new(Cause::Race, format!("needs {needs}"));
+    }
+    if lab.is_cut_short() {
+        return Condition::new(
+            Cause::Unknown,
+            format!("needs {}, or fewer with more time", count(stalls.len(), "stall")),
+        );
+    }
+
+    // Margins range over three orders of magnitude, so the bisection takes the geometric mean.
+    let mut passing_us = race_us;
+    let mut failing_us = stalls.iter().map(|stall| stall.length_us).max().unwrap_or(race_us);
+    while failing_us - passing_us > failing_us / PRECISION_DIVISOR && !lab.is_cut_short() {
+        let cap_us = (passing_us * failing_us).isqrt();
+        if with_cap(lab, cap_us) {
+            failing_us = cap_us;
+        } else {
+            passing_us = cap_us;
+        }
+    }
+
+    let margin_us = capped(&stalls, failing_us).iter().map(|stall| stall.length_us).sum();
+    Condition { margin_us: Some(margin_us), ..Condition::new(Cause::Wait, "") }
+}
+
+/// Adopts the fewest stalls that have the failure, and returns them.
+fn shrink(lab: &mut Lab<'_>) -> Vec<Stall> {
+    let trial =
+        |candidate: &Candidate| Some(lab.failing_run(&plan_of(&lab.plan, candidate))?.stalls);
+    let failed = Candidate { seed: lab.plan.threads.into(), stalls: lab.record.stalls.clone() };
+
+    // The bisection needs some of the time too.
+    let now = Instant::now();
+    let deadline = now + lab.case.deadline.saturating_duration_since(now) * 2 / 3;
+    let shrunk = Shrinker::new(failed, &trial, lab.case.jobs, deadline, &mut |_| {}).shrink();
+
+    lab.is_shrunk = shrunk.is_done;
+    lab.adopt(plan_of(&lab.plan, &shrunk.candidate));
+    lab.record.stalls.clone()
+}

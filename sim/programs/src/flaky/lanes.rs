@@ -1,0 +1,293 @@
+//! The plans of a search. A *lane* is an endless series of them, with one kind of disturbance for one group of tests.
+//!
+//! A plan depends only on its lane, its number in that, and the search's seed. So it is the same with any number of jobs or shards.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use harness::{Date, Random};
+
+use super::{
+    calendar::{self, ZONE},
+    options::Options,
+    plan::{Clock, Plan, Stalls, WallTime, derive},
+    record::Outcome,
+    report::Cause,
+    subject::Subject,
+    survey::{ClockProfile, Survey, TestProfile},
+};
+use crate::exec::runner::interface::{Order, Selection, Tests};
+
+/// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.
+const MAX_GROUPS: u64 = 128;
+/// The number of tests in a group. Their names must fit on a command line.
+const MAX_GROUP_TESTS: usize = 500;
+/// Tests without threads or timers are packed this much tighter, because one of them seldom disturbs the next.
+const QUIET_PACKING: u64 = 4;
+/// One late run in this many also has stalls at instructions. They are slower, and needed only for a worker that makes no call.
+const DRAWN_LATE_INTERVAL: u64 = 4;
+/// A prime above the number of a test's reads of the clock. Steps of this size visit all of them, from far apart.
+const READ_STRIDE: u64 = 7_919;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// All tests, reversed or shuffled.
+    Order,
+    /// All tests in their given order, if the runner has no other.
+    Repeat,
+    SideBySide,
+    /// A boundary of the calendar within each test.
+    Clock,
+    Late,
+    Slow,
+    Race,
+    /// Each kind of stall in turn, for tests in which the first run has seen no thread or timer. It cannot see a goroutine.
+    Quiet,
+    /// One test that has failed the first run, alone. It needs a pass to count as flaky.
+    Suspect,
+}
+
+impl Kind {
+    /// Returns its share of the budget, relative to the other kinds that a suite has.
+    fn weight(self) -> f64 {
+        match self {
+            // A race needs the most runs, because each tries only a few places.
+            Self::Race => 28.0,
+            // These are the only runs of all tests, so they also serve for random numbers.
+            Self::Order | Self::Repeat => 20.0,
+            Self::Late => 14.0,
+            Self::Clock | Self::SideBySide => 12.0,
+            Self::Quiet => 10.0,
+            Self::Slow => 6.0,
+            Self::Suspect => 3.0,
+        }
+    }
+
+    fn is_wanted(self, options: &Options) -> bool {
+        let has = |cause| options.causes.contains(&cause);
+        let has_waits = has(Cause::Wait) && !options.max_delay.is_zero();
+        match self {
+            Self::Order | Self::SideBySide => has(Cause::Order),
+            Self::Repeat | Self::Suspect => true,
+            Self::Clock => has(Cause::Clock),
+            Self::Late | Self::Slow => has_waits,
+            Self::Race => has(Cause::Race),
+            Self::Quiet => has(Cause::Race) || has_waits,
+        }
+    }
+}
+
+pub(super) struct Lane {
+    /// The position of its program.
+    pub(super) subject: usize,
+    pub(super) kind: Kind,
+    tests: Tests,
+    /// The work of one run, in system calls.
+    pub(super) cost: u64,
+    /// Its share of the budget, relative to all other lanes.
+    pub(super) weight: f64,
+}
+
+/// The inputs from which the lanes of one program draw their plans.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) options: &'a Options,
+    pub(super) date: Date,
+    pub(super) subject: &'a Subject,
+    pub(super) survey: &'a Survey,
+}
+
+/// Packs tests into groups that cost about `min_cost` each, so that the start of a run does not dominate it.
+fn groups(tests: &[&TestProfile], min_cost: u64) -> Vec<(Tests, u64)> {
+    let total: u64 = tests.iter().map(|test| test.cost).sum();
+    let min_cost = min_cost.max(total / MAX_GROUPS);
+
+    let mut groups: Vec<(Vec<String>, u64)> = Vec::new();
+    for test in tests {
+        // A costly test would take most runs from the others of its group.
+        let fits = |(names, cost): &&mut (Vec<String>, u64)| {
+            *cost < min_cost && test.cost <= min_cost && names.len() < MAX_GROUP_TESTS
+        };
+        match groups.last_mut().filter(fits) {
+            Some((names, cost)) => {
+                names.push(test.name.clone());
+                *cost += test.cost;
+            }
+            None => groups.push((vec![test.name.clone()], test.cost)),
+        }
+    }
+    groups.into_iter().map(|(names, cost)| (Tests::Only(names), cost)).collect()
+}
+
+impl Source<'_> {
+    /// Returns the kind, the tests and the cost of each lane. `is_wanted` restricts the tests that get lanes of their own.
+    fn lanes(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<(Kind, Tests, u64)> {
+        let Self { options, subject, survey, .. } = *self;
+        let abilities = subject.abilities;
+        let is_fatal = |test: &TestProfile| matches!(&test.outcome, Some(Outcome::Failed(failure)) if failure.is_fatal);
+        let has_run = |test: &&TestProfile| !matches!(test.outcome, None | Some(Outcome::Skipped));
+        let ran = Vec::from_iter(survey.profiles.iter().filter(has_run));
+        let (fatal, healthy): (Vec<_>, Vec<_>) =
+            ran.iter().copied().partition(|test| is_fatal(test));
+
+        let all_cost = healthy.iter().map(|test| test.cost).sum();
+        let all = if abilities.selects && !fatal.is_empty() {
+            let is_kept = |name: &&String| fatal.iter().all(|test| test.name != **name);
+            Tests::Only(survey.names.iter().filter(is_kept).cloned().collect())
+        } else {
+            Tests::All
+        };
+
+        let mut lanes = Vec::new();
+        if all != Tests::Only(Vec::new()) {
+            let has_others = survey.names.len() > 1 && Kind::Order.is_wanted(options);
+            let kind = if abilities.shuffles && has_others { Kind::Order } else { Kind::Repeat };
+            lanes.push((kind, all.clone(), all_cost));
+            lanes.extend(
+                (abilities.runs_side_by_side && has_others)
+                    .then(|| (Kind::SideBySide, all.clone(), all_cost)),
+            );
+        }
+        if let Some(clock) = &survey.clock {
+            lanes.push((
+                Kind::Clock,
+                clock.tests.clone(),
+                clock.cost.saturating_sub(survey.start_cost),
+            ));
+        }
+
+        let wanted = healthy.iter().copied().filter(|test| is_wanted(&test.name));
+        let (focused, quiet): (Vec<_>, Vec<_>) = wanted.partition(|test| test.is_focused);
+        let focused = if abilities.selects {
+            groups(&focused, survey.start_cost)
+        } else {
+            vec![(all, all_cost)]
+        };
+        for (tests, cost) in focused {
+            lanes.extend(
+                [Kind::Late, Kind::Race, Kind::Slow].map(|kind| (kind, tests.clone(), cost)),
+            );
+        }
+
+        if abilities.selects {
+            let quiet = groups(&quiet, survey.start_cost * QUIET_PACKING);
+            lanes.extend(quiet.into_iter().map(|(tests, cost)| (Kind::Quiet, tests, cost)));
+
+            let has_failed = |test: &&&TestProfile| {
+                matches!(test.outcome, Some(Outcome::Failed(_))) && is_wanted(&test.name)
+            };
+            let alone = |test: &&TestProfile| {
+                (Kind::Suspect, Tests::Only(vec![test.name.clone()]), test.cost)
+            };
+            lanes.extend(ran.iter().filter(has_failed).map(alone));
+        }
+        lanes
+    }
+
+    /// Draws the plan with a number in a lane. `position` is that of the lane.
+    pub(super) fn plan(&self, lane: &Lane, position: usize, number: u64) -> Plan {
+        let options = self.options;
+        let seed = derive(options.seed, &format!("{position} {number}"));
+        let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());
+        let plan = baseline.all_redrawn(seed, self.date);
+
+        let max_us = options.max_delay.as_micros() as u64;
+        let shuffled = Order::Shuffled(Random::new(seed, "order").random_range(1..1 << 31));
+        let selection =
+            |order, side_by_side| Selection { tests: lane.tests.clone(), order, side_by_side };
+        match lane.kind {
+            // Of two tests, the reversed order has the other one first.
+            Kind::Order if number == 0 => plan.with_selection(selection(Order::Reversed, false)),
+            Kind::Order => plan.with_selection(selection(shuffled, false)),
+            Kind::Repeat | Kind::Suspect => plan,
+            Kind::SideBySide => {
+                // Neighbors meet in the given order, as in the user's own runs, and others only in a shuffle.
+                let is_shuffled = number % 3 == 2 && self.subject.abilities.shuffles;
+                let plan = plan.with_selection(selection(
+                    if is_shuffled { shuffled } else { Order::Given },
+                    true,
+                ));
+                if number % 4 == 0 { plan } else { plan.with_stalls(Stalls::Drawn) }
+            }
+            Kind::Clock => {
+                let profile = self.survey.clock.as_ref().expect("the lane has a profile");
+                self.boundary_clock(profile, number)
+                    .map_or(plan, |clock| Plan { clock, ..baseline })
+            }
+            Kind::Late if number % DRAWN_LATE_INTERVAL == DRAWN_LATE_INTERVAL - 1 => {
+                plan.with_stalls(Stalls::DrawnAndLate { max_us })
+            }
+            Kind::Late => plan.with_stalls(Stalls::Late { max_us }),
+            Kind::Slow => plan.with_stalls(Stalls::Slow { max_us }),
+            Kind::Race => plan.with_stalls(Stalls::Drawn),
+            Kind::Quiet => plan.with_stalls(match number % 4 {
+                _ if !Kind::Late.is_wanted(options) => Stalls::Drawn,
+                1 => Stalls::Slow { max_us },
+                3 => Stalls::DrawnAndLate { max_us },
+                _ => Stalls::Drawn,
+            }),
+        }
+    }
+
+    /// Returns a clock that puts a boundary between two reads of each test, until each pair has had each boundary.
+    fn boundary_clock(&self, profile: &ClockProfile, number: u64) -> Option<Clock> {
+        // A zone of the user's has its own changes, and its midnight is not ours.
+        let has_summer_time = !self.subject.program.invocation.variables.contains_key("TZ");
+        let boundaries = 1 + u64::from(has_summer_time);
+        let (boundary, zone) = if number % boundaries == 0 {
+            (calendar::end_of_long_month(self.date), None)
+        } else {
+            (calendar::start_of_summer_time(self.date), Some(ZONE.into()))
+        };
+
+        let round = number / boundaries;
+        let max_reads = profile.reads.iter().map(|(_, reads)| reads.len()).max().unwrap_or(0);
+        if round > max_reads as u64 {
+            return None;
+        }
+
+        let step = |(test, reads): &(String, Vec<Duration>)| {
+            let gap = (round + derive(self.options.seed, test) % READ_STRIDE) * READ_STRIDE
+                % (reads.len() as u64 + 1);
+            (test.clone(), WallTime(boundary - offset_in_gap(reads, gap as usize)))
+        };
+        let steps = BTreeMap::from_iter(profile.reads.iter().map(step));
+
+        // The runner starts before the boundary too, so that no step is longer than the run.
+        Some(Clock { start: WallTime(boundary - profile.lead), zone, steps })
+    }
+}
+
+/// Returns a time just before a read, or after the last. It keeps away from the previous read, which a runtime may round up.
+fn offset_in_gap(reads: &[Duration], gap: usize) -> Duration {
+    let previous = gap.checked_sub(1).map_or(Duration::ZERO, |index| reads[index]);
+    match reads.get(gap) {
+        Some(next) => *next - (*next - previous) / 10,
+        None => previous + Duration::from_millis(1),
+    }
+}
+
+/// Returns the lanes of all programs. Those of one kind share its weight equally.
+pub(super) fn all(sources: &[Source<'_>], is_wanted: &dyn Fn(usize, &str) -> bool) -> Vec<Lane> {
+    let mut lanes = Vec::new();
+    let mut counts: BTreeMap<Kind, f64> = BTreeMap::new();
+    for (subject, source) in sources.iter().enumerate() {
+        let own = source.lanes(&|test| is_wanted(subject, test));
+        for (kind, tests, cost) in
+            own.into_iter().filter(|(kind, ..)| kind.is_wanted(source.options))
+        {
+            *counts.entry(kind).or_default() += 1.0;
+            lanes.push(Lane {
+                subject,
+                kind,
+                tests,
+                cost: source.survey.start_cost + cost,
+                weight: kind.weight(),
+            });
+        }
+    }
+
+    for lane in &mut lanes {
+        lane.weight /= counts[&lane.kind];
+    }
+    lanes
+}

@@ -1,0 +1,195 @@
+//! The plan of a run of tests. It has five independent parts, and the cause of a failure is the part that it needs.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
+
+use harness::{Date, Random};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::calendar::{self, DAY};
+use crate::{
+    exec::runner::interface::{Selection, Tests},
+    supervision::stall::{Delay, DelayKind, Stall, Stalling},
+};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Plan {
+    /// The seed of the order of threads, and of the number of cores.
+    pub(super) threads: u32,
+    /// The seed of the random numbers.
+    pub(super) entropy: u32,
+    pub(super) stalls: Stalls,
+    pub(super) selection: Selection,
+    pub(super) clock: Clock,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub(super) enum Stalls {
+    None,
+    /// Short ones, at places that the seed of the threads draws.
+    Drawn,
+    /// One late thread in each test.
+    Late {
+        max_us: u64,
+    },
+    /// Short ones, of which one in each test makes its thread late.
+    DrawnAndLate {
+        max_us: u64,
+    },
+    /// A slow machine in each test.
+    Slow {
+        max_us: u64,
+    },
+    Listed(Vec<Stall>),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Clock {
+    pub(super) start: WallTime,
+    /// The value of `TZ`, unless that is the user's or the default.
+    pub(super) zone: Option<String>,
+    /// The time to which the wall clock is set as each of these tests begins.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) steps: BTreeMap<String, WallTime>,
+}
+
+/// A time since the Unix epoch. Its text is that of RFC 3339.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) struct WallTime(pub(super) Duration);
+
+impl TryFrom<String> for WallTime {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        let time =
+            humantime::parse_rfc3339(&text).map_err(|error| format!("invalid time: {error}"))?;
+
+        // The nanoseconds of Linux overflow in 2262.
+        if !("1971".."2250").contains(&text.as_str()) {
+            return Err("a time must be in the years 1971 to 2249".into());
+        }
+        Ok(Self(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
+    }
+}
+
+impl From<WallTime> for String {
+    fn from(time: WallTime) -> Self {
+        humantime::format_rfc3339_nanos(SystemTime::UNIX_EPOCH + time.0).to_string()
+    }
+}
+
+/// A part of a plan that is one random draw.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Stream {
+    Clock,
+    Entropy,
+    Threads,
+}
+
+pub(super) const STREAMS: [Stream; 3] = [Stream::Clock, Stream::Entropy, Stream::Threads];
+
+/// Combines a seed with a name.
+pub(super) fn derive(seed: u64, name: &str) -> u64 {
+    xxh3_64_with_seed(name.as_bytes(), seed)
+}
+
+impl Plan {
+    /// Returns the plan of the first run: an idle machine in the middle of the day, with all tests in their given order.
+    pub(super) fn baseline(date: Date) -> Self {
+        let start = calendar::midnight(date) + DAY / 2 + Duration::from_secs(1_234);
+        Self {
+            threads: 0,
+            entropy: 0,
+            stalls: Stalls::None,
+            selection: Selection::default(),
+            clock: Clock { start: WallTime(start), zone: None, steps: BTreeMap::new() },
+        }
+    }
+
+    /// Draws one stream again.
+    pub(super) fn redrawn(&self, stream: Stream, seed: u64, date: Date) -> Self {
+        let mut plan = self.clone();
+        match stream {
+            Stream::Threads => {
+                plan.threads = Random::new(seed, "threads").random_range(0..=u32::MAX)
+            }
+            Stream::Entropy => {
+                plan.entropy = Random::new(seed, "entropy").random_range(0..=u32::MAX)
+            }
+            Stream::Clock => {
+                let time_of_day = Random::new(seed, "clock").random_range(0..DAY.as_nanos() as u64);
+                let start = calendar::midnight(date) + Duration::from_nanos(time_of_day);
+                plan.clock = Clock { start: WallTime(start), zone: None, steps: BTreeMap::new() };
+            }
+        }
+        plan
+    }
+
+    /// Draws all streams again.
+    pub(super) fn all_redrawn(&self, seed: u64, date: Date) -> Self {
+        STREAMS.into_iter().fold(self.clone(), |plan, stream| plan.redrawn(stream, seed, date))
+    }
+
+    /// Takes one stream from another plan.
+    pub(super) fn with_stream_of(&self, stream: Stream, other: &Self) -> Self {
+        let mut plan = self.clone();
+        match stream {
+            Stream::Threads => plan.threads = other.threads,
+            Stream::Entropy => plan.entropy = other.entropy,
+            Stream::Clock => plan.clock = other.clock.clone(),
+        }
+        plan
+    }
+
+    pub(super) fn with_stalls(&self, stalls: Stalls) -> Self {
+        Self { stalls, ..self.clone() }
+    }
+
+    pub(super) fn with_selection(&self, selection: Selection) -> Self {
+        Self { selection, ..self.clone() }
+    }
+
+    pub(super) fn with_tests(&self, tests: Tests) -> Self {
+        self.with_selection(Selection { tests, ..self.selection.clone() })
+    }
+
+    /// Moves every time of its clock.
+    pub(super) fn with_times(&self, change: impl Fn(Duration) -> Duration) -> Self {
+        let mut plan = self.clone();
+        for time in plan.clock.steps.values_mut().chain([&mut plan.clock.start]) {
+            time.0 = change(time.0);
+        }
+        plan
+    }
+
+    /// Returns the source of its short stalls. A traced run explains only listed ones, so none is an empty list.
+    pub(super) fn stalling(&self) -> Stalling {
+        match &self.stalls {
+            Stalls::Drawn | Stalls::DrawnAndLate { .. } => Stalling::Drawn,
+            Stalls::Listed(stalls) => Stalling::Listed(stalls.clone()),
+            Stalls::None => Stalling::Listed(Vec::new()),
+            Stalls::Late { .. } | Stalls::Slow { .. } => Stalling::Off,
+        }
+    }
+
+    /// Returns the delay of a test, which does not depend on the other tests of the run.
+    pub(super) fn delay_of(&self, test: &str) -> Option<Delay> {
+        let (kind, max_us) = match self.stalls {
+            Stalls::Late { max_us } | Stalls::DrawnAndLate { max_us } => (DelayKind::Late, max_us),
+            Stalls::Slow { max_us } => (DelayKind::Slow, max_us),
+            Stalls::None | Stalls::Drawn | Stalls::Listed(_) => return None,
+        };
+        Some(Delay {
+            kind,
+            max: Duration::from_micros(max_us),
+            seed: derive(self.threads.into(), test),
+        })
+    }
+}

@@ -1,0 +1,74 @@
+//! The run of one saved failure.
+
+use std::path::Path;
+
+use super::{
+    options::Meter,
+    record::Outcome,
+    report::Finding,
+    saved::Saved,
+    subject::prepare,
+    watcher::{Abandoned, Watcher},
+};
+use crate::{exec::runner::Remarks, text::excerpt};
+
+pub(crate) struct Replay {
+    /// The test's name in a report.
+    pub(crate) name: String,
+    pub(crate) result: Replayed,
+}
+
+pub(crate) enum Replayed {
+    /// The test has failed as it was saved.
+    Repeats(Finding),
+    /// It has failed at another assertion, or with another crash. The cause is that of the saved failure.
+    FailsOtherwise(Finding),
+    Passes,
+    Interrupted,
+}
+
+pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String> {
+    let saved = Saved::read(path)?;
+    let (_suite, subjects) = prepare(&saved.target, path.parent(), remarks)?;
+    let subject = subjects
+        .iter()
+        .find(|subject| subject.program.label == saved.program)
+        .ok_or_else(|| {
+            format!(
+                "the command builds no test program `{}`",
+                excerpt(saved.program.as_deref().unwrap_or_default().as_bytes())
+            )
+        })?;
+
+    let name = subject.full_name(&saved.test);
+    let watcher =
+        Watcher { subject, meter: &Meter::default(), deadline: None, explained: Some(&saved.test) };
+    let record = match watcher.run(&saved.plan) {
+        Ok(record) => record,
+        Err(Abandoned::Cancelled) => return Ok(Replay { name, result: Replayed::Interrupted }),
+        Err(Abandoned::Error(error)) => return Err(error),
+    };
+
+    let result = match record.test(&saved.test).and_then(|test| test.outcome.clone()) {
+        Some(Outcome::Passed) => Replayed::Passes,
+        Some(Outcome::Failed(failure)) => {
+            let mut finding = Finding::of_failure(saved.cause, &saved.summary, &failure);
+            finding.file = Some(path.into());
+            finding.add_threads(record, &saved.plan);
+            if failure.identity() == saved.identity {
+                Replayed::Repeats(finding)
+            } else {
+                Replayed::FailsOtherwise(finding)
+            }
+        }
+        Some(Outcome::Skipped) | None => {
+            let cause = record.errors.first().unwrap_or(&record.output);
+            return Err(format!(
+                "the test `{}` has not run: {}",
+                excerpt(name.as_bytes()),
+                excerpt(cause.as_bytes())
+            ));
+        }
+    };
+    Ok(Replay { name, result })
+}

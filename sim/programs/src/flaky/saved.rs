@@ -1,0 +1,138 @@
+//! The file of a failure. It has all that repeats it: the command, the test and the plan.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use harness::low_level::text::one_line;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    plan::{Plan, Stalls, derive},
+    report::{Cause, Rate},
+};
+use crate::{
+    exec::{runner::interface::Tests, schedule::MAX_STALLS, target::Target},
+    text::{file, file_name},
+};
+
+const FORMAT: u32 = 1;
+const MAX_FILE_MEBIBYTES: u64 = 16;
+const MAX_FILES: usize = 10_000;
+/// The number of characters of a test's name that its file's name has.
+const MAX_STEM_CHARACTERS: usize = 60;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Saved {
+    format: u32,
+    /// The label of the test program, if the command builds several, and the test's name in that.
+    pub(super) program: Option<String>,
+    pub(super) test: String,
+    pub(super) cause: Cause,
+    pub(super) summary: String,
+    /// The assertion or the crash that identifies the failure.
+    pub(super) identity: String,
+    pub(super) rate: Rate,
+    pub(super) target: Target,
+    pub(super) plan: Plan,
+}
+
+/// The part of a file that every format has.
+#[derive(Deserialize)]
+struct Header {
+    format: u32,
+}
+
+/// The fields of a new [`Saved`] that describe its failure.
+pub(super) struct Description<'a> {
+    pub(super) program: Option<&'a str>,
+    pub(super) test: &'a str,
+    pub(super) cause: Cause,
+    pub(super) summary: &'a str,
+    pub(super) identity: &'a str,
+    pub(super) rate: Rate,
+}
+
+impl Saved {
+    pub(super) fn new(description: &Description<'_>, target: &Target, plan: Plan) -> Self {
+        Self {
+            format: FORMAT,
+            program: description.program.map(Into::into),
+            test: description.test.into(),
+            cause: description.cause,
+            summary: description.summary.into(),
+            identity: description.identity.into(),
+            rate: description.rate,
+            target: target.clone(),
+            plan,
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let located = |error: toml::de::Error| {
+            let line = file::line_at(text, error.span().map_or(0, |span| span.start));
+            format!("line {line}: {}", one_line(error.message()))
+        };
+
+        let Header { format } = toml::from_str(text).map_err(located)?;
+        if format != FORMAT {
+            return Err(format!(
+                "it has format {format}, and this version reads only {FORMAT}; upgrade orrery-sim"
+            ));
+        }
+        let saved: Self = toml::from_str(text).map_err(located)?;
+
+        if matches!(&saved.plan.stalls, Stalls::Listed(stalls) if stalls.len() > MAX_STALLS) {
+            return Err(format!("it may list at most {MAX_STALLS} stalls"));
+        }
+        if saved.plan.selection.tests == Tests::Only(Vec::new()) {
+            return Err("its plan selects no test".into());
+        }
+        Ok(saved)
+    }
+
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        let text = file::read(path, MAX_FILE_MEBIBYTES)?;
+        Self::parse(&text).map_err(|cause| format!("{}: {cause}", file_name(path)))
+    }
+
+    /// Reads the failures in a directory, which need not exist.
+    pub(super) fn read_all(directory: &Path) -> Result<Vec<(PathBuf, Self)>, String> {
+        let entries = match fs::read_dir(directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => {
+                entries.map_err(|error| format!("cannot read {}: {error}", file_name(directory)))?
+            }
+        };
+
+        let paths = entries.flatten().map(|entry| entry.path());
+        let is_failure =
+            |path: &PathBuf| path.extension().is_some_and(|extension| extension == "toml");
+        let mut paths = Vec::from_iter(paths.filter(is_failure).take(MAX_FILES + 1));
+        if paths.len() > MAX_FILES {
+            return Err(format!("{} may hold at most {MAX_FILES} failures", file_name(directory)));
+        }
+        paths.sort();
+        paths.into_iter().map(|path| Self::read(&path).map(|saved| (path, saved))).collect()
+    }
+
+    /// Writes its file, which replaces that of the same test and cause. `name` is the test's in the report.
+    pub(super) fn write(&self, directory: &Path, name: &str) -> io::Result<PathBuf> {
+        let last_part = name.rsplit("::").next().unwrap_or(name);
+        let words = last_part
+            .split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
+        let stem = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
+        let stem =
+            if stem.is_empty() { "test" } else { &stem[..stem.len().min(MAX_STEM_CHARACTERS)] };
+
+        // Names may differ only in what the stem leaves out.
+        let hash = derive(derive(0, self.program.as_deref().unwrap_or(name)), &self.test) as u32;
+        let path = directory.join(format!("{stem}-{}-{hash:08x}.toml", self.cause));
+
+        fs::create_dir_all(directory)?;
+        fs::write(&path, toml::to_string(self).map_err(io::Error::other)?)?;
+        Ok(path)
+    }
+}

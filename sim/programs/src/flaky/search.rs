@@ -1,0 +1,358 @@
+//! The steps of a search: the survey, the saved failures, the runs with disturbances, and the verdicts.
+
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
+
+use harness::{Date, interrupt};
+
+use super::{
+    lanes::{self, Source},
+    options::{Meter, Options, Phase},
+    plan::Plan,
+    queue::Queue,
+    record::{WHOLE, identity_of},
+    report::{Cause, Report},
+    saved::Saved,
+    subject::{self, Subject},
+    survey::{self, Survey},
+    tally::Tally,
+    verdicts::{Judge, Member},
+    watcher::{Abandoned, Watcher},
+};
+use crate::{
+    exec::{
+        parallel,
+        race::deadline_after,
+        runner::{NO_TEST, Remarks, interface::Tests},
+        target::Target,
+    },
+    supervision::stall::MAX_DELAY,
+    text::{excerpt, unknown},
+};
+
+/// An error that lists the names of all tests may have this many.
+const MAX_LISTED_NAMES: usize = 10;
+/// The lines of its output that the error of a command without tests quotes.
+const MAX_QUOTED_LINES: usize = 15;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Searches a suite. After a signal, it returns the results so far.
+pub(crate) fn search(
+    options: &Options,
+    remarks: Remarks<'_>,
+    meter: &Meter,
+) -> Result<Report, String> {
+    if options.max_delay > MAX_DELAY {
+        return Err(format!("a delay may last at most {} minutes", MAX_DELAY.as_secs() / 60));
+    }
+    let given_date = Date::from_environment().map_err(|error| error.to_string());
+    let given_date = options.date.map_or(given_date, |date| Ok(Some(date)))?;
+    let saved = options.directory.as_deref().map(Saved::read_all).transpose()?.unwrap_or_default();
+
+    let target = subject::with_command(&options.target, remarks)?;
+    let (suite, subjects) = subject::prepare(&target, options.directory.as_deref(), remarks)?;
+
+    // The default follows the build, which may create a certificate.
+    let date = given_date.unwrap_or_else(Date::tomorrow);
+    let search = Search { options, target: &target, date, meter, started: Instant::now() };
+    let mut report = Report {
+        runner: suite.runner.as_ref().map_or("command", |runner| runner.name()).into(),
+        command: target.command.clone(),
+        date,
+        runs: 0,
+        seconds: 0.0,
+        is_interrupted: false,
+        tests: Vec::new(),
+        errors: Vec::new(),
+        not_checked: Vec::new(),
+    };
+
+    meter.update(|progress| progress.phase = Phase::Survey);
+    match search.survey(subjects) {
+        Ok(members) => search.run(&members, &saved, &mut report),
+        Err(Abandoned::Cancelled) => {}
+        Err(Abandoned::Error(error)) => return Err(error),
+    }
+    report.is_interrupted = interrupt::received().is_some();
+    Ok(report)
+}
+
+struct Search<'a> {
+    options: &'a Options,
+    target: &'a Target,
+    date: Date,
+    meter: &'a Meter,
+    started: Instant,
+}
+
+impl Search<'_> {
+    fn watcher<'s>(&'s self, subject: &'s Subject, deadline: Option<Instant>) -> Watcher<'s> {
+        Watcher { subject, meter: self.meter, deadline, explained: None }
+    }
+
+    /// Runs each test once, however long that takes, and returns the programs that have a wanted test.
+    fn survey(&self, subjects: Vec<Subject>) -> Result<Vec<Member>, Abandoned> {
+        let options = self.options;
+        let baseline = Plan::baseline(self.date);
+        let lists = parallel::map(&subjects, options.jobs, |subject| {
+            let needs_list = subject.abilities.lists_separately || options.test.is_some();
+            if needs_list {
+                survey::list(self.watcher(subject, None), &baseline)
+            } else {
+                Ok(Vec::new())
+            }
+        });
+        let lists: Vec<_> = lists.into_iter().collect::<Result<_, _>>()?;
+
+        // A program that lists its tests runs only the wanted ones.
+        let listed = Vec::from_iter(subjects.iter().zip(&lists));
+        let wanted = self.wanted(listed.iter().map(|(subject, names)| (*subject, &names[..])));
+        let surveys = parallel::map(
+            &Vec::from_iter(listed.iter().zip(&wanted)),
+            options.jobs,
+            |((subject, names), wanted)| {
+                let is_listed = subject.abilities.lists_separately || !names.is_empty();
+                let tests = match wanted {
+                    _ if is_listed && names.is_empty() && subjects.len() > 1 => return Ok(None),
+                    Some(wanted) if is_listed && wanted.is_empty() => return Ok(None),
+                    Some(wanted) if is_listed => Tests::Only(wanted.iter().cloned().collect()),
+                    _ => Tests::All,
+                };
+                Survey::take(
+                    self.watcher(subject, None),
+                    &baseline.with_tests(tests),
+                    names.to_vec(),
+                )
+                .map(Some)
+            },
+        );
+
+        let mut all_names = Vec::from_iter(
+            listed
+                .iter()
+                .flat_map(|(subject, names)| names.iter().map(|name| subject.full_name(name))),
+        );
+        let mut members = Vec::new();
+        for (mut subject, survey) in subjects.into_iter().zip(surveys) {
+            let Some(survey) = survey? else { continue };
+            let errors = survey.runs.iter().flat_map(|(_, record)| &record.errors);
+            subject.known_errors = errors.map(|error| identity_of(error)).collect();
+            all_names.extend(survey.names.iter().map(|name| subject.full_name(name)));
+            members.push(Member { subject, survey, wanted: None });
+        }
+
+        let wanted =
+            self.wanted(members.iter().map(|member| (&member.subject, &member.survey.names[..])));
+        for (member, wanted) in members.iter_mut().zip(wanted) {
+            member.wanted = wanted;
+        }
+        self.check_tests(&members, &all_names).map_err(Abandoned::Error)?;
+        members.retain(|member| member.wanted.as_ref().is_none_or(|wanted| !wanted.is_empty()));
+
+        if options.causes.contains(&Cause::Clock) {
+            for Member { subject, survey, wanted } in &mut members {
+                let is_wanted =
+                    |name: &str| wanted.as_ref().is_none_or(|wanted| wanted.contains(name));
+                survey.profile_clock(self.watcher(subject, None), is_wanted)?;
+            }
+        }
+        Ok(members)
+    }
+
+    /// Returns the tests of each program that `--test` names: those with that very name, or else all that contain it.
+    fn wanted<'s>(
+        &self,
+        programs: impl Iterator<Item = (&'s Subject, &'s [String])> + Clone,
+    ) -> Vec<Option<BTreeSet<String>>> {
+        let Some(pattern) = &self.options.test else { return programs.map(|_| None).collect() };
+        let matching = |matches: &dyn Fn(&str, &str) -> bool| {
+            Vec::from_iter(programs.clone().map(|(subject, names)| {
+                let whole = (!subject.has_single_tests).then_some(WHOLE);
+                let names = names.iter().map(String::as_str).chain(whole);
+                let names = names.filter(|name| matches(name, &subject.full_name(name)));
+                Some(names.map(String::from).collect::<BTreeSet<_>>())
+            }))
+        };
+
+        let exact = matching(&|name, full_name| name == pattern || full_name == pattern);
+        if exact.iter().flatten().any(|names| !names.is_empty()) {
+            return exact;
+        }
+        matching(&|_, full_name| full_name.contains(pattern))
+    }
+
+    /// Fails if there is no test to search, with the likeliest cause.
+    fn check_tests(&self, members: &[Member], all_names: &[String]) -> Result<(), String> {
+        let is_wanted =
+            |member: &Member| member.wanted.as_ref().is_none_or(|wanted| !wanted.is_empty());
+        if let Some(pattern) = &self.options.test
+            && !all_names.is_empty()
+            && !members.iter().any(is_wanted)
+        {
+            let mut names = Vec::from_iter(BTreeSet::from_iter(
+                all_names.iter().map(|name| excerpt(name.as_bytes())),
+            ));
+            names.sort_by_cached_key(|name| {
+                strsim::levenshtein(name, pattern)
+                    .saturating_sub(name.len().abs_diff(pattern.len()))
+            });
+            let nearest = names.iter().take(MAX_LISTED_NAMES).map(String::as_str);
+            return Err(format!("--test: {}", unknown("test", pattern, nearest)));
+        }
+
+        let has_test = |member: &Member| {
+            !member.subject.has_single_tests || !member.survey.profiles.is_empty()
+        };
+        if members.iter().any(|member| is_wanted(member) && has_test(member)) {
+            return Ok(());
+        }
+
+        let mut message = NO_TEST.to_owned();
+        if let Some((_, record)) = members.iter().flat_map(|member| &member.survey.runs).next() {
+            let lines = Vec::from_iter(record.errors.first().unwrap_or(&record.output).lines());
+            message += &format!("; {}", record.ending);
+            for line in &lines[lines.len().saturating_sub(MAX_QUOTED_LINES)..] {
+                message += &format!("\n  {}", excerpt(line.as_bytes()));
+            }
+        }
+        Err(message)
+    }
+
+    fn run(&self, members: &[Member], saved: &[(PathBuf, Saved)], report: &mut Report) {
+        let tally = Mutex::new(Tally::default());
+        for (index, member) in members.iter().enumerate() {
+            for (plan, record) in &member.survey.runs {
+                // An error that is set aside must not count against the program.
+                let is_counted = |name: &str| {
+                    member.is_wanted(name) && (name != WHOLE || record.errors.is_empty())
+                };
+                lock(&tally).add(index, 0, plan, record, is_counted);
+                report.errors.extend(record.errors.iter().cloned());
+            }
+        }
+        report.errors.dedup();
+
+        self.meter.update(|progress| progress.phase = Phase::Search);
+        let saved = Vec::from_iter(
+            saved.iter().filter_map(|(_, saved)| Some((self.member_of(saved, members)?, saved))),
+        );
+        parallel::map(&saved, self.options.jobs, |(index, saved)| {
+            self.run_plan(
+                *index,
+                &members[*index],
+                0,
+                members[*index].without_missing_tests(&saved.plan),
+                None,
+                &tally,
+            );
+        });
+        self.disturb(members, &tally);
+
+        let tally = tally.into_inner().unwrap_or_else(PoisonError::into_inner);
+        report.runs = tally.runs;
+        report.seconds = self.started.elapsed().as_secs_f64();
+        report.not_checked.clone_from(&tally.not_checked);
+
+        self.meter.update(|progress| progress.phase = Phase::Experiments);
+        let judge = Judge {
+            options: self.options,
+            target: self.target,
+            date: self.date,
+            meter: self.meter,
+            members,
+            tally: &tally,
+            saved: &saved,
+        };
+        judge.complete(report);
+    }
+
+    /// Returns the position of the program that has the test of a saved failure, if that is wanted.
+    fn member_of(&self, saved: &Saved, members: &[Member]) -> Option<usize> {
+        members.iter().position(|member| {
+            let has_test = if saved.test == WHOLE {
+                saved.target.command == self.target.command
+            } else {
+                member.survey.names.contains(&saved.test)
+            };
+            member.subject.program.label == saved.program
+                && has_test
+                && member.is_wanted(&saved.test)
+        })
+    }
+
+    fn run_plan(
+        &self,
+        index: usize,
+        member: &Member,
+        position: u64,
+        plan: Plan,
+        deadline: Option<Instant>,
+        tally: &Mutex<Tally>,
+    ) {
+        let mut runs = Vec::new();
+        let result = survey::run_all(
+            self.watcher(&member.subject, deadline),
+            plan,
+            &member.survey.names,
+            &mut runs,
+        );
+
+        let mut tally = lock(tally);
+        for (plan, record) in &runs {
+            tally.add(index, position, plan, record, |name| member.is_wanted(name));
+        }
+        if let Err(Abandoned::Error(error)) = result {
+            tally.note_gap(format!("a run has no result: {error}"));
+        }
+        self.meter.update(|progress| {
+            progress.runs = tally.runs;
+            progress.suspects = tally.suspects;
+        });
+    }
+
+    /// Runs the plans of the lanes until the budget is spent.
+    fn disturb(&self, members: &[Member], tally: &Mutex<Tally>) {
+        let options = self.options;
+        let sources = Vec::from_iter(members.iter().map(|member| Source {
+            options,
+            date: self.date,
+            subject: &member.subject,
+            survey: &member.survey,
+        }));
+        let lanes = lanes::all(&sources, &|index, name| members[index].is_wanted(name));
+        let queue = Mutex::new(Queue::new(&lanes, options));
+
+        let deadline = options
+            .time_limit()
+            .map(|limit| deadline_after(limit.saturating_sub(self.started.elapsed())));
+        let has_time = || {
+            deadline.is_none_or(|deadline| Instant::now() < deadline)
+                && interrupt::received().is_none()
+        };
+        parallel::map(&vec![(); options.jobs], options.jobs, |()| {
+            while has_time() {
+                let Some(ticket) = lock(&queue).next() else { break };
+                let lane = &lanes[ticket.lane];
+                let plan = sources[lane.subject].plan(lane, ticket.lane, ticket.number);
+
+                let began = Instant::now();
+                self.run_plan(
+                    lane.subject,
+                    &members[lane.subject],
+                    ticket.position,
+                    plan,
+                    deadline,
+                    tally,
+                );
+                lock(&queue).charge(ticket, began.elapsed());
+            }
+        });
+    }
+}

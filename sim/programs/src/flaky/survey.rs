@@ -1,0 +1,192 @@
+//! The first run of a program, without a disturbance. It shows which tests there are, and which of them can be flaky in which way.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::{
+    plan::Plan,
+    record::{Activity, Outcome, Record, TestRun, WHOLE},
+    watcher::{Abandoned, Watcher},
+};
+use crate::exec::runner::interface::Tests;
+
+/// With fewer tests, the one that does least need not show what the runner does by itself.
+const MIN_TESTS_FOR_BASELINE: usize = 8;
+/// A test whose threads all wait for this long has a timer. An fsync takes up to as much.
+const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
+
+pub(super) struct TestProfile {
+    pub(super) name: String,
+    /// Whether it uses threads, processes, timers or randomness, beyond what its runner does for every test.
+    pub(super) is_focused: bool,
+    /// Its work, in system calls.
+    pub(super) cost: u64,
+    pub(super) outcome: Option<Outcome>,
+}
+
+/// The reads of the wall clock in a run of the tests that have any of their own.
+pub(super) struct ClockProfile {
+    pub(super) tests: Tests,
+    /// The uptime at which the first begins.
+    pub(super) lead: Duration,
+    /// By test, the times since its begin.
+    pub(super) reads: Vec<(String, Vec<Duration>)>,
+    pub(super) cost: u64,
+}
+
+pub(super) struct Survey {
+    /// The runs, with their plans. There are several if a test has ended one.
+    pub(super) runs: Vec<(Plan, Record)>,
+    /// The names of all tests, also of those that have not run.
+    pub(super) names: Vec<String>,
+    /// The single tests that have run.
+    pub(super) profiles: Vec<TestProfile>,
+    /// The work of a run without a test, in system calls.
+    pub(super) start_cost: u64,
+    pub(super) clock: Option<ClockProfile>,
+}
+
+/// Runs a plan. If a test ends that run, the tests that have not had their turn get another, and so on. `names` has all tests, as
+/// far as they are known.
+pub(super) fn run_all(
+    watcher: Watcher<'_>,
+    plan: Plan,
+    names: &[String],
+    runs: &mut Vec<(Plan, Record)>,
+) -> Result<(), Abandoned> {
+    let mut done = BTreeSet::new();
+    let mut next = Some(plan.clone());
+    while let Some(current) = next.take() {
+        let record = watcher.run(&current)?;
+        let done_before = done.len();
+        done.extend(
+            record
+                .single_tests()
+                .filter(|test| test.outcome.is_some())
+                .map(|test| test.name.clone()),
+        );
+
+        if record.is_cut_short() && done.len() > done_before && watcher.subject.abilities.selects {
+            let all = match &plan.selection.tests {
+                Tests::Only(selected) => selected,
+                _ if names.is_empty() => &record.listed[..],
+                _ => names,
+            };
+            let rest = Vec::from_iter(all.iter().filter(|name| !done.contains(*name)).cloned());
+            if all.is_empty() {
+                next = Some(plan.with_tests(Tests::Except(done.iter().cloned().collect())));
+            } else if !rest.is_empty() {
+                next = Some(plan.with_tests(Tests::Only(rest)));
+            }
+        }
+        runs.push((current, record));
+    }
+    Ok(())
+}
+
+/// Returns the names of a program's tests, if its runner can list them.
+pub(super) fn list(watcher: Watcher<'_>, baseline: &Plan) -> Result<Vec<String>, Abandoned> {
+    if !watcher.subject.abilities.selects {
+        return Ok(Vec::new());
+    }
+    Ok(watcher.run(&baseline.with_tests(Tests::List))?.listed)
+}
+
+impl Survey {
+    /// Runs the tests that `plan` selects. `listed` has the result of [`list`], if that has run.
+    pub(super) fn take(
+        watcher: Watcher<'_>,
+        plan: &Plan,
+        listed: Vec<String>,
+    ) -> Result<Self, Abandoned> {
+        let mut runs = Vec::new();
+        run_all(watcher, plan.clone(), &listed, &mut runs)?;
+
+        let first = &runs[0].1;
+        let tests = runs.iter().flat_map(|(_, record)| record.single_tests());
+        let mut seen = BTreeSet::new();
+        let all_names =
+            listed.iter().chain(&first.listed).chain(tests.clone().map(|test| &test.name));
+        let names = all_names.filter(|name| seen.insert(*name)).cloned().collect();
+
+        let ran = Vec::from_iter(
+            tests.clone().filter(|test| !matches!(test.outcome, None | Some(Outcome::Skipped))),
+        );
+        let baseline = baseline_of(&ran).filter(|_| watcher.subject.abilities.reports_begin);
+        let profile = |test: &TestRun| TestProfile {
+            name: test.name.clone(),
+            is_focused: baseline.is_none_or(|baseline| exceeds(test.activity, baseline)),
+            cost: test.activity.cost,
+            outcome: test.outcome.clone(),
+        };
+
+        let cost_of_tests: u64 = first.single_tests().map(|test| test.activity.cost).sum();
+        Ok(Self {
+            names,
+            profiles: tests.map(profile).collect(),
+            start_cost: first.cost.saturating_sub(cost_of_tests).max(1),
+            clock: None,
+            runs,
+        })
+    }
+
+    /// Finds the tests that read the wall clock, and measures when they do so in a run of their own. `is_wanted` restricts them.
+    pub(super) fn profile_clock(
+        &mut self,
+        watcher: Watcher<'_>,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<(), Abandoned> {
+        let abilities = watcher.subject.abilities;
+        let (plan, first) = &self.runs[0];
+        let can_run =
+            |test: &&TestRun| test.failure().map_or(test.has_passed(), |failure| !failure.is_fatal);
+        let ran = Vec::from_iter(
+            self.runs.iter().flat_map(|(_, record)| record.single_tests()).filter(can_run),
+        );
+
+        // A runner may read the clock for each test, to report its duration.
+        let counts = ran.iter().map(|test| test.wall_reads.len());
+        let of_runner = counts.min().filter(|_| ran.len() >= MIN_TESTS_FOR_BASELINE).unwrap_or(0);
+        let readers =
+            ran.iter().filter(|test| test.wall_reads.len() > of_runner && is_wanted(&test.name));
+        let readers = Vec::from_iter(readers.map(|test| test.name.clone()));
+
+        // Without a reader among the tests, the boundaries still reach the code that runs before them.
+        let is_subset =
+            abilities.selects && !readers.is_empty() && readers.len() < first.tests.len() - 1;
+        let tests = if is_subset { Tests::Only(readers) } else { plan.selection.tests.clone() };
+        let own_run =
+            if is_subset { Some(watcher.run(&plan.with_tests(tests.clone()))?) } else { None };
+        let record = own_run.as_ref().unwrap_or(first);
+
+        let begun =
+            record.tests.iter().filter(|test| (test.name != WHOLE) == abilities.reports_begin);
+        self.clock = Some(ClockProfile {
+            tests,
+            lead: begun.clone().map(|test| test.uptimes.start).min().unwrap_or_default(),
+            reads: begun.map(|test| (test.name.clone(), test.wall_reads.clone())).collect(),
+            cost: record.cost,
+        });
+        Ok(())
+    }
+}
+
+/// Returns the least activity of any test, which is that of the runner.
+fn baseline_of(tests: &[&TestRun]) -> Option<Activity> {
+    let activities = tests.iter().map(|test| test.activity);
+    let least = activities.reduce(|least, activity| Activity {
+        threads: least.threads.min(activity.threads),
+        waits: least.waits.min(activity.waits),
+        random_draws: least.random_draws.min(activity.random_draws),
+        idle: least.idle.min(activity.idle),
+        cost: least.cost.min(activity.cost),
+    });
+    least.filter(|_| tests.len() >= MIN_TESTS_FOR_BASELINE)
+}
+
+fn exceeds(activity: Activity, baseline: Activity) -> bool {
+    // The runner's own thread waits for a test's thread once or not at all, by their order.
+    activity.threads > baseline.threads
+        || activity.waits > baseline.waits + 1
+        || activity.random_draws > baseline.random_draws
+        || activity.idle > baseline.idle + MIN_IDLE_TIME
+}
