@@ -10,6 +10,7 @@ use harness::{low_level::text::one_line, specs::KvRequest};
 use crate::{
     config,
     exec::schedule::Schedule,
+    flaky::saved::Saved,
     history::{self, Options},
     image,
     operations::{KeyValue, choice::WorkloadName},
@@ -44,6 +45,9 @@ pub fn history(bytes: &[u8]) -> bool {
 /// Loads the bytes as the file of a test, and as one of stalls, and runs nothing. Returns whether it is a valid test.
 pub fn test_file(bytes: &[u8]) -> bool {
     let Ok(text) = text::file::read_from(bytes, 1) else { return false };
+    if let Err(error) = Saved::parse(&text) {
+        assert_is_text(&error);
+    }
     if let Err(error) = Schedule::parse(&text) {
         assert_is_text(&error);
     }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::{
     supervision::{
         CORES,
-        stall::{Delay, DelayKind, Stall, Stalling},
+        stall::{Delay, DelayKind, Moments, Stall, Stalling},
     },
     text::{date::TomlDate, file, file_name},
 };
@@ -47,7 +47,12 @@ impl Schedule {
         // A seed without a date must keep the run that a released version has given it.
         let is_late =
             seed % LATE_INTERVAL == LATE_INTERVAL - 1 && date.is_some() && !max_delay.is_zero();
-        let delay = is_late.then_some(Delay { kind: DelayKind::Late, max: max_delay, seed });
+        let delay = is_late.then_some(Delay {
+            kind: DelayKind::Late,
+            max: max_delay,
+            seed,
+            moments: Moments::UNKNOWN,
+        });
 
         let is_idle = seed.is_multiple_of(IDLE_INTERVAL) || is_late;
         let stalling = if is_idle { Stalling::Off } else { Stalling::Drawn };

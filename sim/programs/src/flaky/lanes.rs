@@ -9,13 +9,16 @@ use harness::{Date, Random};
 use super::{
     calendar::{self, ZONE},
     options::Options,
-    plan::{Clock, Plan, Stalls, WallTime, derive},
-    record::Outcome,
+    plan::{Clock, Delays, Plan, Stalls, WallTime, derive},
+    record::{Activity, Outcome},
     report::Cause,
     subject::Subject,
     survey::{ClockProfile, Survey, TestProfile},
 };
-use crate::exec::runner::interface::{Order, Selection, Tests};
+use crate::{
+    exec::runner::interface::{Order, Selection, Tests},
+    supervision::stall::{DelayKind, Moments},
+};
 
 /// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.
 const MAX_GROUPS: u64 = 128;
@@ -190,7 +193,15 @@ impl Source<'_> {
         let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());
         let plan = baseline.all_redrawn(seed, self.date);
 
-        let max_us = options.max_delay.as_micros() as u64;
+        let delayed = |kind, has_drawn_stalls| {
+            let max_us = options.max_delay.as_micros() as u64;
+            Stalls::Delayed(Delays {
+                kind,
+                max_us,
+                has_drawn_stalls,
+                moments: self.moments(&lane.tests),
+            })
+        };
         let shuffled = Order::Shuffled(Random::new(seed, "order").random_range(1..1 << 31));
         let selection =
             |order, side_by_side| Selection { tests: lane.tests.clone(), order, side_by_side };
@@ -213,18 +224,39 @@ impl Source<'_> {
                 self.boundary_clock(profile, number)
                     .map_or(plan, |clock| Plan { clock, ..baseline })
             }
-            Kind::Late if number % DRAWN_LATE_INTERVAL == DRAWN_LATE_INTERVAL - 1 => {
-                plan.with_stalls(Stalls::DrawnAndLate { max_us })
+            Kind::Late => {
+                let has_drawn_stalls = number % DRAWN_LATE_INTERVAL == DRAWN_LATE_INTERVAL - 1;
+                plan.with_stalls(delayed(DelayKind::Late, has_drawn_stalls))
             }
-            Kind::Late => plan.with_stalls(Stalls::Late { max_us }),
-            Kind::Slow => plan.with_stalls(Stalls::Slow { max_us }),
+            Kind::Slow => plan.with_stalls(delayed(DelayKind::Slow, false)),
             Kind::Race => plan.with_stalls(Stalls::Drawn),
             Kind::Quiet => plan.with_stalls(match number % 4 {
                 _ if !Kind::Late.is_wanted(options) => Stalls::Drawn,
-                1 => Stalls::Slow { max_us },
-                3 => Stalls::DrawnAndLate { max_us },
+                1 => delayed(DelayKind::Slow, false),
+                3 => delayed(DelayKind::Late, true),
                 _ => Stalls::Drawn,
             }),
+        }
+    }
+
+    /// Returns the moments that some tests have had in their first run.
+    fn moments(&self, tests: &Tests) -> BTreeMap<String, Moments> {
+        let activities = &self.survey.activities;
+        let entry = |(name, activity): (&String, &Activity)| {
+            (
+                name.clone(),
+                Moments {
+                    starts: activity.threads,
+                    wake_ups: activity.waits,
+                    calls: activity.calls,
+                },
+            )
+        };
+        match tests {
+            Tests::Only(names) => {
+                names.iter().filter_map(|name| activities.get_key_value(name)).map(entry).collect()
+            }
+            _ => activities.iter().map(entry).collect(),
         }
     }
 

@@ -24,6 +24,7 @@ mod queue;
 mod record;
 pub(crate) mod replay;
 mod report;
+mod run;
 pub(crate) mod saved;
 pub(crate) mod search;
 mod subject;

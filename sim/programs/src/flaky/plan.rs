@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::calendar::{self, DAY};
 use crate::{
     exec::runner::interface::{Selection, Tests},
-    supervision::stall::{Delay, DelayKind, Stall, Stalling},
+    supervision::stall::{Delay, DelayKind, Moments, Stall, Stalling},
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,19 +33,20 @@ pub(super) enum Stalls {
     None,
     /// Short ones, at places that the seed of the threads draws.
     Drawn,
-    /// One late thread in each test.
-    Late {
-        max_us: u64,
-    },
-    /// Short ones, of which one in each test makes its thread late.
-    DrawnAndLate {
-        max_us: u64,
-    },
-    /// A slow machine in each test.
-    Slow {
-        max_us: u64,
-    },
+    Delayed(Delays),
     Listed(Vec<Stall>),
+}
+
+/// One delay in each test.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Delays {
+    pub(super) kind: DelayKind,
+    pub(super) max_us: u64,
+    /// Whether threads also get short stalls, of which one becomes the delay.
+    pub(super) has_drawn_stalls: bool,
+    /// By test, as its first run has had them.
+    pub(super) moments: BTreeMap<String, Moments>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -172,24 +173,23 @@ impl Plan {
     /// Returns the source of its short stalls. A traced run explains only listed ones, so none is an empty list.
     pub(super) fn stalling(&self) -> Stalling {
         match &self.stalls {
-            Stalls::Drawn | Stalls::DrawnAndLate { .. } => Stalling::Drawn,
+            Stalls::Drawn | Stalls::Delayed(Delays { has_drawn_stalls: true, .. }) => {
+                Stalling::Drawn
+            }
             Stalls::Listed(stalls) => Stalling::Listed(stalls.clone()),
             Stalls::None => Stalling::Listed(Vec::new()),
-            Stalls::Late { .. } | Stalls::Slow { .. } => Stalling::Off,
+            Stalls::Delayed(_) => Stalling::Off,
         }
     }
 
     /// Returns the delay of a test, which does not depend on the other tests of the run.
     pub(super) fn delay_of(&self, test: &str) -> Option<Delay> {
-        let (kind, max_us) = match self.stalls {
-            Stalls::Late { max_us } | Stalls::DrawnAndLate { max_us } => (DelayKind::Late, max_us),
-            Stalls::Slow { max_us } => (DelayKind::Slow, max_us),
-            Stalls::None | Stalls::Drawn | Stalls::Listed(_) => return None,
-        };
+        let Stalls::Delayed(delays) = &self.stalls else { return None };
         Some(Delay {
-            kind,
-            max: Duration::from_micros(max_us),
+            kind: delays.kind,
+            max: Duration::from_micros(delays.max_us),
             seed: derive(self.threads.into(), test),
+            moments: delays.moments.get(test).copied().unwrap_or(Moments::UNKNOWN),
         })
     }
 }

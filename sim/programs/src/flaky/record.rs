@@ -39,6 +39,7 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Activity {
     pub(super) threads: u64,
+    pub(super) calls: u64,
     pub(super) waits: u64,
     pub(super) random_draws: u64,
     /// The time in which all threads have waited for a timer.

@@ -300,7 +300,7 @@ impl Search<'_> {
         let result = survey::run_all(
             self.watcher(&member.subject, deadline),
             plan,
-            &member.survey.names,
+            &member.survey.reported,
             &mut runs,
         );
 

@@ -1,6 +1,10 @@
 //! The first run of a program, without a disturbance. It shows which tests there are, and which of them can be flaky in which way.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{
     plan::Plan,
@@ -38,8 +42,11 @@ pub(super) struct Survey {
     pub(super) runs: Vec<(Plan, Record)>,
     /// The names of all tests, also of those that have not run.
     pub(super) names: Vec<String>,
-    /// The single tests that have run.
+    /// The single tests that have a result, and their names.
+    pub(super) reported: Vec<String>,
     pub(super) profiles: Vec<TestProfile>,
+    /// By test, also for the whole program.
+    pub(super) activities: BTreeMap<String, Activity>,
     /// The work of a run without a test, in system calls.
     pub(super) start_cost: u64,
     pub(super) clock: Option<ClockProfile>,
@@ -53,6 +60,10 @@ pub(super) fn run_all(
     names: &[String],
     runs: &mut Vec<(Plan, Record)>,
 ) -> Result<(), Abandoned> {
+    let mut known = match &plan.selection.tests {
+        Tests::Only(selected) => Cow::from(selected),
+        _ => Cow::from(names),
+    };
     let mut done = BTreeSet::new();
     let mut next = Some(plan.clone());
     while let Some(current) = next.take() {
@@ -65,17 +76,22 @@ pub(super) fn run_all(
                 .map(|test| test.name.clone()),
         );
 
-        if record.is_cut_short() && done.len() > done_before && watcher.subject.abilities.selects {
-            let all = match &plan.selection.tests {
-                Tests::Only(selected) => selected,
-                _ if names.is_empty() => &record.listed[..],
-                _ => names,
-            };
-            let rest = Vec::from_iter(all.iter().filter(|name| !done.contains(*name)).cloned());
-            if all.is_empty() {
-                next = Some(plan.with_tests(Tests::Except(done.iter().cloned().collect())));
-            } else if !rest.is_empty() {
+        // A runner may also drop the tests after a failed fixture.
+        let has_failure = record.tests.iter().any(|test| test.failure().is_some());
+        if has_failure && done.len() > done_before && watcher.subject.abilities.selects {
+            // A runner that lists each file as it loads that has not reached the later ones.
+            if known.is_empty() && record.is_cut_short() {
+                known = list(watcher, &plan)?.into();
+            }
+            if known.is_empty() {
+                known = record.listed.clone().into();
+            }
+
+            let rest = Vec::from_iter(known.iter().filter(|name| !done.contains(*name)).cloned());
+            if !rest.is_empty() {
                 next = Some(plan.with_tests(Tests::Only(rest)));
+            } else if known.is_empty() && record.is_cut_short() {
+                next = Some(plan.with_tests(Tests::Except(done.iter().cloned().collect())));
             }
         }
         runs.push((current, record));
@@ -102,7 +118,8 @@ impl Survey {
         run_all(watcher, plan.clone(), &listed, &mut runs)?;
 
         let first = &runs[0].1;
-        let tests = runs.iter().flat_map(|(_, record)| record.single_tests());
+        let tests = Vec::from_iter(runs.iter().flat_map(|(_, record)| record.single_tests()));
+        let tests = tests.iter().copied();
         let mut seen = BTreeSet::new();
         let all_names =
             listed.iter().chain(&first.listed).chain(tests.clone().map(|test| &test.name));
@@ -122,7 +139,13 @@ impl Survey {
         let cost_of_tests: u64 = first.single_tests().map(|test| test.activity.cost).sum();
         Ok(Self {
             names,
-            profiles: tests.map(profile).collect(),
+            reported: tests.clone().map(|test| test.name.clone()).collect(),
+            profiles: tests.clone().map(profile).collect(),
+            activities: tests
+                .clone()
+                .chain(&first.tests[..1])
+                .map(|test| (test.name.clone(), test.activity))
+                .collect(),
             start_cost: first.cost.saturating_sub(cost_of_tests).max(1),
             clock: None,
             runs,
@@ -175,6 +198,7 @@ fn baseline_of(tests: &[&TestRun]) -> Option<Activity> {
     let activities = tests.iter().map(|test| test.activity);
     let least = activities.reduce(|least, activity| Activity {
         threads: least.threads.min(activity.threads),
+        calls: least.calls.min(activity.calls),
         waits: least.waits.min(activity.waits),
         random_draws: least.random_draws.min(activity.random_draws),
         idle: least.idle.min(activity.idle),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    plan::{Plan, Stalls},
+    plan::{Delays, Plan, Stalls},
     record::{Failure, Outcome, Record},
 };
 
@@ -26,8 +26,8 @@ impl Family {
         match plan.stalls {
             _ if !plan.clock.steps.is_empty() => Self::Stepped,
             Stalls::None => Self::Plain,
-            Stalls::Late { .. } | Stalls::Slow { .. } | Stalls::Listed(_) => Self::Delayed,
-            Stalls::Drawn | Stalls::DrawnAndLate { .. } => Self::Drawn,
+            Stalls::Drawn | Stalls::Delayed(Delays { has_drawn_stalls: true, .. }) => Self::Drawn,
+            Stalls::Delayed(_) | Stalls::Listed(_) => Self::Delayed,
         }
     }
 }

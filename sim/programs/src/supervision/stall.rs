@@ -62,9 +62,27 @@ pub(crate) struct Delay {
     /// Its stalls add up to less than this.
     pub(crate) max: Duration,
     pub(crate) seed: u64,
+    pub(crate) moments: Moments,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+/// The numbers of the moments among which a delay draws its first. Too high a number wastes runs, and too low a one misses the last.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Moments {
+    /// The starts of threads and processes.
+    pub(crate) starts: u64,
+    /// The ends of waits.
+    pub(crate) wake_ups: u64,
+    pub(crate) calls: u64,
+}
+
+impl Moments {
+    /// Those of a large test, for a command that has not been measured.
+    pub(crate) const UNKNOWN: Self = Self { starts: 8, wake_ups: 128, calls: 2_048 };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum DelayKind {
     /// One thread stalls until the timers of the others have fired.
     Late,

@@ -13,8 +13,9 @@ pub(crate) struct Usage {
     pub(crate) uptime: Duration,
     /// The part of that in which some thread has run.
     pub(crate) busy: Duration,
-    /// The numbers of the threads and processes that have started, and of the calls that have waited.
+    /// The numbers of the threads and processes that have started, of their system calls, and of those that have waited.
     pub(crate) threads: u64,
+    pub(crate) calls: u64,
     pub(crate) waits: u64,
     /// The number of requests for random bytes.
     pub(crate) random_draws: u64,

@@ -9,6 +9,9 @@ use crate::{
     supervision::stall::{Delay, Stall},
 };
 
+/// The time in which a thread reacts to its timer: some hundred calls.
+const REACTION_NS: u64 = 200_000;
+
 impl Kernel {
     /// Replaces the delay. A thread that the previous one holds goes on.
     pub(crate) fn delay_threads(&mut self, delay: Option<Delay>) {
@@ -21,8 +24,9 @@ impl Kernel {
     /// Returns the length of the stall that the delay gives the current thread at this moment, if any.
     pub(super) fn pass_moment(&mut self, moment: Moment) -> Option<u64> {
         let is_alone = self.threads.is_alone();
+        let thread = self.threads.thread_id();
         let delays = self.threads.stalls.delays.as_mut()?;
-        if is_alone && delays.is_late() { None } else { delays.pass(moment) }
+        if is_alone && delays.is_late() { None } else { delays.pass(thread, moment) }
     }
 
     pub(super) fn begin_hold(&mut self, stall: Stall) {
@@ -33,14 +37,17 @@ impl Kernel {
 
     /// Ends the hold, unless a timer fires before its latest end. All threads must be waiting, with the next deadline exact.
     pub(crate) fn review_hold(&mut self) {
-        let next = self.clock.next_deadline();
-        let Some(hold) = self.hold() else { return };
+        let Some(delays) = &mut self.threads.stalls.delays else { return };
+        let Some(hold) = &delays.hold else { return };
+        let start = hold.start;
 
-        if next.is_some_and(|deadline| deadline < hold.latest_end()) {
-            hold.has_effect = true;
-        } else {
+        match self.clock.next_deadline().filter(|deadline| *deadline < hold.latest_end()) {
+            Some(timer) if !hold.has_effect && delays.takes_short_hold(timer - start) => {
+                self.end_hold(timer + REACTION_NS);
+            }
+            Some(_) => self.hold().expect("there is a hold").has_effect = true,
             // A listed stall that ended at once would precede the last call of the others.
-            self.end_hold(self.clock.now() + TIMER_SLACK_NS);
+            None => self.end_hold(self.clock.now() + TIMER_SLACK_NS),
         }
     }
 

@@ -45,6 +45,7 @@ impl Kernel {
             uptime: Duration::from_nanos(self.clock.now()),
             busy: Duration::from_nanos(activity.cpu_time),
             threads: (self.threads.last_id() - self.threads.first_id()).into(),
+            calls: self.threads.calls(),
             waits: activity.waits,
             random_draws: self.entropy.draws(),
         }

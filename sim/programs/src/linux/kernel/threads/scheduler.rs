@@ -145,6 +145,7 @@ impl Threads {
         thread.stretch = stretch;
         thread.position.calls += 1;
         thread.position.has_run = false;
+        self.calls += 1;
 
         let starts_program = call.number == Sysno::execve as u64;
         recorder.add_cost(if starts_program { PROGRAM_START_COST } else { 1 });

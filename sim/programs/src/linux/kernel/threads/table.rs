@@ -54,6 +54,8 @@ pub(crate) struct Threads {
     pub(super) calls_per_priority: u64,
     /// The number of calls since all threads last waited.
     pub(super) busy_calls: u64,
+    /// The number of all calls.
+    pub(super) calls: u64,
     pub(super) repetition: Repetition,
     /// The end of the latest stall, and the number of those calls that have come during stalls.
     pub(super) stalled_until: u64,
@@ -91,6 +93,7 @@ impl Threads {
             choices,
             calls_per_priority,
             busy_calls: 0,
+            calls: 0,
             repetition: Repetition::default(),
             stalled_until: 0,
             calls_in_stall: 0,
@@ -127,6 +130,10 @@ impl Threads {
         for process in self.processes.values_mut() {
             process.memory.expire_time();
         }
+    }
+
+    pub(crate) fn calls(&self) -> u64 {
+        self.calls
     }
 
     pub(crate) fn cores(&self) -> u64 {

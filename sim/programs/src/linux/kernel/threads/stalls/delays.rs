@@ -4,10 +4,14 @@
 //! drawn moment, for as long as other threads have timers that fire within the limit. That is the worst case for that moment, so one
 //! run decides it, and bisection finds the margin afterwards. A *slow* machine instead delays each turn from a drawn moment on. It also
 //! reaches a lone thread that measures its own time.
+//!
+//! A hold may come too early: before the other thread has begun its sleep, or while the late one has a lock that the other needs for
+//! that, such as an interpreter's. So a hold without a timer ends at once, and some seeds end their first holds after a near timer,
+//! which may be that of such a lock. The same thread is then held again at its next moment.
 
 use crate::{
     linux::{abi::Id, kernel::threads::choices::Choices},
-    supervision::stall::{Delay, DelayKind, MAX_DELAY, Stall},
+    supervision::stall::{Delay, DelayKind, MAX_DELAY, Moments, Stall},
 };
 
 /// A hold ends this fraction before the limit. A timeout of exactly that length, which has begun just before, must not fire.
@@ -18,6 +22,11 @@ const SLOW_DIVISOR: u64 = 2;
 const MAX_SLOW_HALVINGS: u64 = 7;
 /// The number of holds that may end without effect, because no other thread has a timer. Each is an entry in the list of stalls.
 const MAX_IDLE_HOLDS: u64 = 64;
+/// Half of the seeds have up to this many short holds before the long one.
+const MAX_SHORT_HOLDS: u64 = 3;
+/// A timer within this fraction of the limit is near. By default that covers the 5 ms after which CPython's lock changes hands, and
+/// all short holds fit in the reserve.
+const SHORT_DIVISOR: u64 = 250;
 
 /// A kind of moment at which a thread can stall. Each is rarer than the next, and a likelier place for a real delay.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -54,6 +63,9 @@ pub(crate) struct Delays {
     skipped: u64,
     length_us: u64,
     stalls_left: u64,
+    short_holds_left: u64,
+    /// The late thread, once it has been held.
+    thread: Option<Id>,
     pub(crate) hold: Option<Hold>,
 }
 
@@ -61,21 +73,21 @@ impl Delays {
     /// Draws the moment of a delay. `has_instructions` is whether threads also get drawn stalls.
     pub(crate) fn new(delay: Delay, has_instructions: bool) -> Self {
         let mut choices = Choices::new(delay.seed);
-        let moment = if has_instructions {
-            Moment::Instruction
-        } else {
-            [Moment::Start, Moment::WakeUp, Moment::WakeUp, Moment::Call]
-                [choices.draw_below(4) as usize]
+        let Moments { starts, wake_ups, calls } = delay.moments;
+        let (moment, count) = match choices.draw_below(8) {
+            _ if has_instructions => (Moment::Instruction, wake_ups),
+            0..3 if starts > 0 => (Moment::Start, starts),
+            0..6 if wake_ups > 0 => (Moment::WakeUp, starts.saturating_add(wake_ups)),
+            _ => (Moment::Call, calls),
         };
 
-        // The number of moments is unknown, so each order of magnitude gets the same chance, up to that of a large test.
-        let magnitudes = match moment {
-            Moment::Start => 4,
-            Moment::WakeUp | Moment::Instruction => 8,
-            Moment::Call => 12,
-        };
-        let bound = 1 << choices.draw_below(magnitudes);
+        // The count is only an estimate, so half of the seeds give each order of magnitude below it the same chance.
+        let count = count.max(1);
+        let magnitude = choices.draw_below(u64::from(count.ilog2()) + 1);
+        let bound = if choices.draw_below(2) == 0 { count } else { 1 << magnitude };
         let skipped = choices.draw_below(bound);
+        let short_holds_left =
+            choices.draw_below(2 * MAX_SHORT_HOLDS).saturating_sub(MAX_SHORT_HOLDS - 1);
 
         let max_us = delay.max.min(MAX_DELAY).as_micros() as u64;
         let (length_us, stalls_left) = match delay.kind {
@@ -91,6 +103,8 @@ impl Delays {
             skipped,
             length_us: length_us.max(1),
             stalls_left,
+            short_holds_left,
+            thread: None,
             hold: None,
         }
     }
@@ -99,10 +113,14 @@ impl Delays {
         self.kind == DelayKind::Late
     }
 
-    /// Counts a moment of some thread. Returns the length of its stall in microseconds, if it gets one. For a hold that is the greatest.
-    pub(crate) fn pass(&mut self, moment: Moment) -> Option<u64> {
-        let counts =
-            moment == self.moment || moment < self.moment && self.moment != Moment::Instruction;
+    /// Counts a moment of a thread. Returns the length of its stall in microseconds, if it gets one. For a hold that is the greatest.
+    pub(crate) fn pass(&mut self, thread: Id, moment: Moment) -> Option<u64> {
+        let counts = match self.thread {
+            Some(late) => late == thread,
+            None => {
+                moment == self.moment || moment < self.moment && self.moment != Moment::Instruction
+            }
+        };
         if !counts || self.hold.is_some() || self.stalls_left == 0 {
             return None;
         }
@@ -112,7 +130,16 @@ impl Delays {
         }
 
         self.stalls_left -= 1;
+        self.thread = self.is_late().then_some(thread);
         Some(self.length_us)
+    }
+
+    /// Returns whether the hold is a short one, given the nanoseconds from its start to the first timer of another thread.
+    pub(crate) fn takes_short_hold(&mut self, until_timer: u64) -> bool {
+        let is_short =
+            self.short_holds_left > 0 && until_timer <= self.length_us * 1_000 / SHORT_DIVISOR;
+        self.short_holds_left -= u64::from(is_short);
+        is_short
     }
 
     /// Takes the hold. No other follows one that has had an effect, so that a thread is never later than the limit.
@@ -134,9 +161,14 @@ mod tests {
     #[test]
     fn slow_machine_delays_by_half_the_limit_in_all() {
         for seed in 0..50 {
-            let delay = Delay { kind: DelayKind::Slow, max: Duration::from_millis(2_048), seed };
+            let delay = Delay {
+                kind: DelayKind::Slow,
+                max: Duration::from_millis(2_048),
+                seed,
+                moments: Moments::UNKNOWN,
+            };
             let mut delays = Delays::new(delay, false);
-            let total_us: u64 = (0..10_000).filter_map(|_| delays.pass(Moment::Start)).sum();
+            let total_us: u64 = (0..10_000).filter_map(|_| delays.pass(1, Moment::Start)).sum();
             assert_eq!(total_us, 1_024_000);
         }
     }
