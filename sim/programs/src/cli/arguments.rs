@@ -12,7 +12,7 @@ use harness::{
 };
 
 use super::{
-    flaky::Flaky,
+    flaky::{Flaky, Policy},
     machine::{Machine, delay, duration},
 };
 use crate::{exec::target::Target, history::Options};
@@ -80,17 +80,17 @@ pub(super) enum Command {
         source: Source,
     },
     /// Combine the results of all shards of a run into one verdict, and shrink each distinct failure.
-    Merge {
-        #[command(flatten)]
-        test: Test,
-        /// The files that the shards wrote.
-        #[arg(required = true)]
-        shards: Vec<PathBuf>,
-    },
+    ///
+    /// The shards of `flaky` need no test's file before them.
+    #[command(
+        override_usage = "orrery-sim merge [OPTIONS] <FILE> <SHARDS>...\n       orrery-sim merge [OPTIONS] <SHARDS OF FLAKY>..."
+    )]
+    Merge(Merge),
     /// Find the flaky tests of a suite, with the cause and the rate of each.
     ///
     /// Runs the tests in a simulation, with late threads, other orders, boundaries of the calendar, other random numbers and
-    /// races. Exits with 1 if it finds a flaky test, and with 2 if no test has passed.
+    /// races. Exits with 1 if it finds a new flaky test, with 2 if no test has passed, and otherwise with 130 or 143 after
+    /// SIGINT or SIGTERM.
     Flaky(Box<Flaky>),
     /// Run one command on a simulated node, in a copy of the current directory or in an image.
     ///
@@ -147,6 +147,16 @@ pub(super) struct Test {
     /// Also print every counter, or in a replay every event.
     #[arg(long, short)]
     pub(super) verbose: bool,
+}
+
+#[derive(Args)]
+pub(super) struct Merge {
+    #[command(flatten)]
+    pub(super) test: Test,
+    /// The files that the shards wrote.
+    pub(super) shards: Vec<PathBuf>,
+    #[command(flatten, next_help_heading = "For the shards of flaky")]
+    pub(super) policy: Policy,
 }
 
 /// The help of the shared flags whose defaults come from the file.

@@ -1,15 +1,15 @@
 //! Runs a command, and turns its outcome into the exit code.
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser as _};
 use harness::arguments::Command as SimCommand;
 
 use super::{
-    arguments::{Cli, Command},
+    arguments::{Cli, Command, Merge},
     check, demo, exec, flaky, init, init_from, manual, simulate,
 };
-use crate::exec::runner::run_as_hook;
+use crate::{exec::runner::run_as_hook, flaky::options::DEFAULT_DIRECTORY, text::file_name};
 
 /// Runs `orrery-sim` with the arguments of the process.
 pub fn main() -> ExitCode {
@@ -35,13 +35,38 @@ fn run(command: Command) -> Result<ExitCode, String> {
         Command::Run(run) => simulate::run(run, simulate::PROGRAM, std::env::args_os().collect()),
         Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),
         Command::Shrink { test, source } => simulate::command(&test, SimCommand::Shrink(source)),
-        Command::Merge { test, shards } => {
-            simulate::command(&test, SimCommand::Merge { files: shards })
-        }
+        Command::Merge(arguments) => merge(arguments),
         Command::Flaky(arguments) => flaky::run(&arguments),
         Command::Exec(arguments) => exec::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
         Command::Completions { shell } => manual::completions(Cli::command(), shell).map(succeeded),
         Command::Man { directory } => manual::man_pages(Cli::command(), &directory).map(succeeded),
     }
+}
+
+/// The content of the files decides whose shards they are.
+fn merge(Merge { test, shards, policy }: Merge) -> Result<ExitCode, String> {
+    let files = [std::slice::from_ref(&test.file), &shards].concat();
+    if files.iter().any(|file| flaky::is_shard(file)) {
+        let outputs = flaky::Outputs {
+            policy: &policy,
+            directory: test.directory.as_deref().unwrap_or(Path::new(DEFAULT_DIRECTORY)),
+            is_json: test.json,
+            is_verbose: test.verbose,
+        };
+        return flaky::merge(&files, test.date, &outputs);
+    }
+
+    let file = file_name(&test.file);
+    if policy != flaky::Policy::default() {
+        return Err(format!(
+            "only the shards of `flaky` take --known, --add-known, --tolerate and --junit, and {file} is missing or is not one"
+        ));
+    }
+    if shards.is_empty() {
+        return Err(format!(
+            "{file} is not a shard of `flaky`, so `merge` needs the files of the shards after it"
+        ));
+    }
+    simulate::command(&test, SimCommand::Merge { files: shards })
 }

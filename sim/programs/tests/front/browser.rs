@@ -1,4 +1,4 @@
-//! The reports of a program's failure and of a history's violation, and the page of a sweep, as a browser shows them.
+//! The reports of a program's failure and of a history's violation, and the pages of a sweep and of flaky tests, as a browser shows them.
 
 use std::{
     env,
@@ -9,7 +9,7 @@ use std::{
 use super::{
     check::STALE_READ,
     clusters::with_client,
-    command::{Directory, can_run, find},
+    command::{Directory, Output, can_run, find},
 };
 
 /// A broken counter, which logs markup and a terminal's escape sequence.
@@ -40,6 +40,7 @@ fn rendered(page: &Path) -> Option<String> {
     let (elements, _) = document
         .split_once("<iframe")
         .or_else(|| document.split_once("<script"))
+        .or_else(|| document.split_once("</body>"))
         .expect("the page loads");
     Some(elements.replace(r#" class="""#, ""))
 }
@@ -144,4 +145,24 @@ fn chromium_shows_the_violation_of_a_history() {
     let Some(page) = rendered(&directory.path("history.html")) else { return };
     assert_shows(&page, &["<title>FAILED linearizability</title>", "<b>c1</b>"]);
     assert_eq!(page.matches("row marked operation").count(), 6);
+}
+
+#[test]
+#[ignore = "needs a browser; run by `cargo verify --all`"]
+fn chromium_shows_a_flaky_test_with_its_name_as_text_and_its_stall() {
+    let Some(directory) = can_run(&["sh", "sleep"]).then(Directory::new) else { return };
+
+    // The command is the test's name.
+    let mut search = directory.command("flaky --date 2030-01-01 --causes wait --seeds 30 -- sh -c");
+    search.args(["(: > done) & sleep 0.3; test -e done", "</code><img src=x>"]);
+    Output::of(&mut search).exits_with(1);
+
+    let Some(page) = rendered(&directory.path("regressions/flaky/index.html")) else { return };
+    let (title, finding) = page.split_once("</summary>").unwrap();
+    assert_shows(
+        title,
+        &["<h1>1 flaky, 0 passed</h1>", "&lt;/code&gt;&lt;img src=x&gt;", "wait, "],
+    );
+    assert_shows(finding, &["orrery-sim flaky --replay", "class=\"stall\"", "class=\"turn\""]);
+    assert!(!page.contains("<img"), "{page}");
 }

@@ -1,4 +1,4 @@
-//! SIGINT, SIGTERM and SIGKILL during `run`, `shrink` and `exec`, and the shards that continue after them.
+//! SIGINT, SIGTERM and SIGKILL during `run`, `shrink`, `exec` and `flaky`, and the shards that continue after them.
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
 use std::{
@@ -302,4 +302,25 @@ fn exec_that_waits_for_input_ends_at_the_first_signal() {
     let _input = running.child.stdin.take();
     let stderr = running.interrupt(SIGTERM).exits_with(143).stderr;
     assert!(stderr.contains("after 0 seeds passed, so there is no verdict"), "{stderr}");
+}
+
+#[test]
+fn interrupted_flaky_writes_its_results_and_its_shard_does_not_merge() {
+    let Some(directory) = can_run(&["true"]).then(Directory::new) else { return };
+    let interrupted = |flags: &str, signal| {
+        let mut running =
+            Running::start(&directory, &format!("flaky --time 100s --jobs 1 {flags} -- true"));
+        running.wait_until(|running| !running.programs().is_empty());
+        running.interrupt(signal)
+    };
+
+    let report = interrupted("--json --junit junit.xml", SIGINT).exits_with(130).json();
+    assert_eq!(report["verdict"], "interrupted");
+    assert_eq!(report["signal"], "SIGINT");
+    assert!(directory.read("junit.xml").contains(r#"<error type="interrupted""#));
+    assert!(directory.read("regressions/flaky/index.html").contains("INTERRUPTED by SIGINT"));
+
+    let screen = interrupted("--shard 1/1 --out 1.json", SIGTERM).exits_with(143).stdout;
+    assert!(screen.contains("INTERRUPTED by SIGTERM, so there is no verdict"), "{screen}");
+    directory.run("merge 1.json").assert_error("is unfinished");
 }

@@ -16,7 +16,7 @@ use crate::{
 
 /// The end of a command whose reader has gone: by SIGPIPE, of which a shell prints nothing.
 pub(super) const BROKEN_PIPE: Ending = Ending::Signaled(13);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+pub(in crate::cli) const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Printer {
     is_verbose: bool,

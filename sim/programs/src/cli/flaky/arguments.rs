@@ -3,14 +3,14 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use harness::Date;
+use harness::{Date, arguments::parse_duration, low_level::shard::Shard};
 
 use crate::{
     cli::machine::{Machine, delay, duration},
     exec::{parallel::job_count, target::Target},
     flaky::{
         Cause,
-        options::{CAUSES, DEFAULT_DIRECTORY, Options},
+        options::{self, CAUSES, DEFAULT_DIRECTORY, Options},
     },
     text::unknown,
 };
@@ -51,7 +51,7 @@ pub(in crate::cli) struct Flaky {
     #[arg(long, value_name = "PATH")]
     pub(super) results: Option<String>,
     /// Repeat the failure that a search has saved in this file, with the command in it.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "time", "seeds", "seed", "test", "causes", "max_delay", "date", "timeout", "results", "Machine"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "time", "seeds", "seed", "test", "causes", "max_delay", "date", "timeout", "results", "shard", "Machine", "Policy"])]
     pub(super) replay: Option<PathBuf>,
     /// The directory of saved failures and of the report.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
@@ -59,11 +59,44 @@ pub(in crate::cli) struct Flaky {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
+    /// Print every test with its runs, and all details.
+    #[arg(long, short)]
+    pub(super) verbose: bool,
+    #[command(flatten)]
+    pub(super) policy: Policy,
+    /// Make only part I of N of the runs, counting from 1.
+    #[arg(long, value_name = "I/N", requires = "out", conflicts_with = "add_known")]
+    pub(super) shard: Option<Shard>,
+    /// Write the shard's result to this file, for `merge`.
+    #[arg(long, value_name = "FILE", requires = "shard")]
+    pub(super) out: Option<PathBuf>,
     #[command(flatten)]
     pub(super) machine: Machine,
     /// The command that runs the tests [default: as the project's files imply].
     #[arg(trailing_var_arg = true)]
     pub(super) command: Vec<String>,
+}
+
+/// The flags that decide which flaky tests fail the command, and how CI learns of them. `merge` has them too.
+#[derive(Args, Default, PartialEq)]
+pub(in crate::cli) struct Policy {
+    /// Do not fail for the flaky tests that this file lists, one on each line [default: known.txt in the directory].
+    #[arg(long, value_name = "FILE")]
+    pub(super) known: Option<PathBuf>,
+    /// Add the new flaky tests to that file.
+    #[arg(long)]
+    pub(super) add_known: bool,
+    /// Do not fail for a flaky test that needs a thread to be at least this late, such as 500ms.
+    #[arg(long, value_name = "TIME", value_parser = margin)]
+    pub(super) tolerate: Option<Duration>,
+    /// Also write the verdict on each test to this file, as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    pub(super) junit: Option<PathBuf>,
+}
+
+/// A bare number could mean milliseconds as well as seconds.
+fn margin(text: &str) -> Result<Duration, &'static str> {
+    parse_duration(text).ok_or("expected a time with its unit, such as 500ms or 1s")
 }
 
 fn cause(text: &str) -> Result<Cause, String> {
@@ -86,6 +119,10 @@ impl Flaky {
             time: self.time,
             seeds: self.seeds,
             seed: self.seed,
+            shard: self.shard.map_or(defaults.shard, |shard| options::Shard {
+                index: u64::from(shard.index() - 1),
+                count: u64::from(shard.count()),
+            }),
             jobs: job_count(self.jobs),
             max_delay: self.max_delay.unwrap_or(defaults.max_delay),
             causes: if self.causes.is_empty() {

@@ -1,70 +1,123 @@
-//! `flaky`: prints the verdict on every test of a suite.
+//! `flaky`, and the `merge` of its shards: the verdict on every test of a suite.
 
 mod arguments;
+mod files;
+mod json;
+mod junit;
+mod known;
+mod markup;
+mod merge;
+mod outputs;
+mod page;
+mod phrases;
+mod progress;
+mod replay;
+mod review;
+mod screen;
+mod shard;
+#[cfg(test)]
+mod tests;
+mod timeline;
 
-use std::process::ExitCode;
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
-use harness::interrupt;
+use harness::{
+    Date,
+    interrupt::{self, Signal},
+    low_level::shard::Shard,
+};
 
-pub(super) use self::arguments::Flaky;
+pub(super) use self::{
+    arguments::{Flaky, Policy},
+    outputs::Outputs,
+    shard::is_shard,
+};
+use self::{merge::Merged, outputs::Results, shard::ShardFile};
 use super::exec::printer::remark;
-use crate::{
-    flaky::{
-        Verdict,
-        options::Meter,
-        replay::{Replayed, replay},
-        search::search,
-    },
-    text::print,
+use crate::flaky::{
+    Report,
+    options::{Meter, Options},
+    search::search,
 };
 
 pub(super) fn run(arguments: &Flaky) -> Result<ExitCode, String> {
     let _signals = interrupt::catch_signals();
     if let Some(path) = &arguments.replay {
-        let replay = replay(path, &remark)?;
-        let (Replayed::Repeats(finding) | Replayed::FailsOtherwise(finding)) = replay.result else {
-            return print(&format!("{} passes", replay.name)).map(|()| ExitCode::SUCCESS);
-        };
-        print(&format!("FLAKY {} {}\n{}", replay.name, finding.cause, finding.message))?;
-        return Ok(ExitCode::FAILURE);
+        return replay::run(path, arguments.json).map(ExitCode::from);
     }
 
-    let report = search(&arguments.options(), &remark, &Meter::default())?;
-    if arguments.json {
-        print(&serde_json::to_string(&report).expect("a report is plain data"))?;
-    } else {
-        let focused = report.tests.iter().filter(|test| test.is_focused).count();
-        print(&format!(
-            "{} tests, {focused} focused; {} runs {:?} {:?}",
-            report.tests.len(),
-            report.runs,
-            report.errors,
-            report.not_checked
-        ))?;
-        for test in &report.tests {
-            for finding in &test.findings {
-                let first = finding.message.lines().next().unwrap_or_default();
-                print(&format!(
-                    "{:?} {} {} {:?} {}",
-                    test.verdict, test.name, finding.cause, test.rate, finding.summary
-                ))?;
-                print(&format!(
-                    "{}\n  {first} {:?} {:?}",
-                    finding.details.join("\n"),
-                    finding.place,
-                    finding.file
-                ))?;
-            }
+    let options = arguments.options();
+    let outputs = Outputs {
+        policy: &arguments.policy,
+        directory: &arguments.directory,
+        is_json: arguments.json,
+        is_verbose: arguments.verbose,
+    };
+
+    let code = match arguments.shard.zip(arguments.out.as_deref()) {
+        Some((shard, out)) => run_shard(&options, &outputs, shard, out),
+        None => outputs.present(true, || {
+            let report = search_with_progress(&options, &outputs)?;
+            Ok(Results { report, is_selection: options.test.is_some() })
+        }),
+    };
+
+    // Ctrl-C also reaches a build, which then fails.
+    code.or_else(|error| {
+        let code = interrupt::received().map(Signal::exit_code).ok_or_else(|| error.clone())?;
+        remark(&format!("interrupted, so there is no verdict: {error}"));
+        Ok(code)
+    })
+    .map(ExitCode::from)
+}
+
+fn search_with_progress(options: &Options, outputs: &Outputs) -> Result<Report, String> {
+    if outputs.is_json {
+        return search(options, &remark, &Meter::default());
+    }
+    progress::show(|meter| search(options, &progress::remark, meter))
+}
+
+fn run_shard(options: &Options, outputs: &Outputs, shard: Shard, out: &Path) -> Result<u8, String> {
+    let mut is_unfinished = false;
+    let code = outputs.present(false, || {
+        files::prepare(out)?;
+        let report = search_with_progress(options, outputs)?;
+        is_unfinished = report.is_interrupted;
+        if options.date.is_none() {
+            remark(&format!("a shard that starts on another day needs --date {}", report.date));
         }
-    }
 
-    let has = |verdict| report.tests.iter().any(|test| test.verdict == verdict);
-    Ok(if has(Verdict::Flaky) {
-        1
-    } else if has(Verdict::Passed) {
-        0
-    } else {
-        2
-    }
-    .into())
+        let is_selection = options.test.is_some();
+        let file = ShardFile::new(shard, shard::settings(options), is_selection, report)?;
+        file.write(out)?;
+        Ok(Results { report: file.report, is_selection })
+    })?;
+
+    // Even after a failure, the exit code must make a scheduler run the shard again.
+    Ok(interrupt::received().filter(|_| is_unfinished).map_or(code, Signal::exit_code))
+}
+
+/// Merges the files of all shards of a search. It runs no test.
+pub(super) fn merge(
+    paths: &[PathBuf],
+    date: Option<Date>,
+    outputs: &Outputs,
+) -> Result<ExitCode, String> {
+    let code = outputs.present(true, || {
+        let shards = shard::read_all(paths)?;
+        let Merged { report, plans } = merge::merge(&shards, outputs.directory);
+        if let Some(date) = date.filter(|date| *date != report.date) {
+            return Err(format!("the shards have the date {}, and not {date}", report.date));
+        }
+
+        for (path, text) in &plans {
+            files::write(path, text)?;
+        }
+        Ok(Results { report, is_selection: shards[0].is_selection })
+    });
+    code.map(ExitCode::from)
 }

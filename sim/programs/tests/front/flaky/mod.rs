@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod causes;
+mod outputs;
 
 use serde_json::Value;
 

@@ -1,0 +1,33 @@
+//! The result as JSON: the fields of the report, and those of its review.
+
+use serde::Serialize;
+
+use super::review::{Conclusion, Review, Status};
+use crate::flaky::Report;
+
+#[derive(Serialize)]
+struct Document<'a> {
+    verdict: Conclusion,
+    signal: Option<String>,
+    new_flaky: Vec<&'a str>,
+    known_flaky: Vec<&'a str>,
+    tolerated: Vec<&'a str>,
+    missing_known: &'a [String],
+    page: Option<String>,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+pub(super) fn text(review: &Review) -> Result<String, String> {
+    let document = Document {
+        verdict: review.conclusion(),
+        signal: review.signal.map(|signal| signal.to_string()),
+        new_flaky: review.names_with(Status::New),
+        known_flaky: review.names_with(Status::Known),
+        tolerated: review.names_with(Status::Tolerated),
+        missing_known: &review.missing_known,
+        page: review.page.map(|page| page.to_string_lossy().into_owned()),
+        report: review.report,
+    };
+    serde_json::to_string_pretty(&document).map_err(|error| format!("cannot write JSON: {error}"))
+}

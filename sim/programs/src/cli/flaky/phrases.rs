@@ -1,0 +1,197 @@
+//! The sentences that the screen, the page and JUnit share. Each is one line of bounded length, without control characters.
+
+use harness::low_level::text::{TIED, count, length, one_line};
+
+use super::review::{Conclusion, Review, Status};
+use crate::{
+    flaky::{Finding, Rate, Report, TestReport},
+    text::{excerpt, file_name, shell_word},
+};
+
+/// Users copy names into `--test` and the file of known tests, so only an absurd one is cut.
+const MAX_NAME_CHARS: usize = 400;
+
+/// The lines of one message, or of one finding's details, that any output has.
+const MAX_LINES: usize = 100;
+
+/// With this many expected failures, a test that is still flaky passes every run in one search of 20.
+const MIN_EXPECTED_FAILURES: u128 = 3;
+
+pub(super) fn name(name: &str) -> String {
+    match name.char_indices().nth(MAX_NAME_CHARS) {
+        Some((end, _)) => one_line(&name[..end]) + "...",
+        None => one_line(name),
+    }
+}
+
+/// Returns the start of a text.
+pub(super) fn line(text: &str) -> String {
+    excerpt(text.replace(TIED, " ").as_bytes())
+}
+
+/// Returns the first line of a message that is not blank.
+pub(super) fn first_line(message: &str) -> String {
+    line(message.trim_start().lines().next().unwrap_or_default())
+}
+
+/// Returns the lines of a text, with their indentation.
+pub(super) fn lines(text: &str) -> Vec<String> {
+    let lines = text.lines().take(MAX_LINES);
+    lines.map(|line| name(&line.trim_end().replace('\t', "    ").replace(TIED, " "))).collect()
+}
+
+pub(super) fn heading(report: &Report) -> String {
+    let focused = report.tests.iter().filter(|test| test.is_focused).count();
+    format!(
+        "{}: {}, {focused} of them with threads, timers or randomness; {} in {:.1} s, dated {}",
+        line(&report.runner),
+        count(report.tests.len(), "test"),
+        count(report.runs, "run"),
+        report.seconds,
+        report.date,
+    )
+}
+
+pub(super) fn rate(rate: Rate) -> String {
+    format!("{} of {}", rate.failures, count(rate.runs, "run"))
+}
+
+/// Compares a test's rate with the saved one, if there is one.
+pub(super) fn comparison(test: &TestReport) -> Option<String> {
+    let saved = test.saved_rate?;
+    let now = test.rate;
+    let mut text =
+        format!("failed {} when it was saved; now {} of {}", rate(saved), now.failures, now.runs);
+
+    let is_too_few = u128::from(now.runs) * u128::from(saved.failures)
+        < MIN_EXPECTED_FAILURES * u128::from(saved.runs);
+    if now.failures == 0 && is_too_few {
+        text += ", which is too few to show a fix";
+    }
+    Some(text)
+}
+
+pub(super) fn summary(finding: &Finding) -> String {
+    let caveat = if finding.is_done { "" } else { " (the experiments have not finished)" };
+    line(&finding.summary) + caveat
+}
+
+/// Returns the lines on the stalls and the threads of a failure.
+pub(super) fn details(finding: &Finding) -> Vec<String> {
+    let details = finding.details.iter().flat_map(|detail| lines(detail));
+    let details = Vec::from_iter(details.filter(|line| !line.is_empty()).take(MAX_LINES));
+
+    // Each output has an indentation of its own.
+    let indentations = details.iter().map(|line| line.len() - line.trim_start_matches(' ').len());
+    let common = indentations.min().unwrap_or(0);
+    details.iter().map(|line| line[common..].into()).collect()
+}
+
+pub(super) fn assertion(finding: &Finding) -> String {
+    let message = first_line(&finding.message);
+    match &finding.place {
+        Some(place) if !message.contains(place) => format!("{}: {message}", line(place)),
+        _ => message,
+    }
+}
+
+/// Returns the details of a finding, and then its entire message.
+pub(super) fn evidence(finding: &Finding) -> Vec<String> {
+    let mut evidence = details(finding);
+    evidence.push(assertion(finding));
+    evidence.extend(lines(finding.message.trim_start()).into_iter().skip(1));
+    evidence
+}
+
+pub(super) fn repeat_command(finding: &Finding) -> Option<String> {
+    let file = finding.file.as_deref()?;
+    Some(format!("orrery-sim flaky --replay {}", one_line(&shell_word(file))))
+}
+
+/// Lists the calls that the simulator has refused to a test.
+pub(super) fn refusals(test: &TestReport) -> Vec<String> {
+    let refused = test.refused.iter().take(MAX_LINES);
+    refused.map(|call| format!("refused: {}", line(call))).collect()
+}
+
+/// Returns the reason why a test that has failed does not fail the command.
+pub(super) fn excuse(review: &Review, status: Status) -> Option<String> {
+    match status {
+        Status::Known => Some(format!("listed in {}", file_name(&review.known_file))),
+        Status::Tolerated => {
+            let tolerance = humantime::format_duration(review.tolerance?);
+            Some(format!("a wait with a margin of at least {tolerance}"))
+        }
+        Status::Broken => Some("fails in every run here, so it is set aside".into()),
+        Status::New | Status::Passed | Status::Skipped | Status::NotRun => None,
+    }
+}
+
+/// Counts the tests of each status. Those of flaky and passing tests appear even if they are 0.
+pub(super) fn totals(review: &Review) -> String {
+    let totals = Status::ALL.into_iter().filter_map(|status| {
+        let total = review.tests_with(status).count();
+        let is_shown = total > 0 || matches!(status, Status::New | Status::Passed);
+        is_shown.then(|| format!("{total} {}", status.label()))
+    });
+    Vec::from_iter(totals).join(", ")
+}
+
+/// Returns the reason why the search is incomplete or has no verdict.
+pub(super) fn obstacle(review: &Review) -> Option<String> {
+    let signal = review.signal.map_or_else(|| "a signal".into(), |signal| signal.to_string());
+    match review.conclusion() {
+        Conclusion::NoVerdict => Some("NO VERDICT, because no test has passed a run".into()),
+        Conclusion::Interrupted => Some(format!("INTERRUPTED by {signal}, so there is no verdict")),
+        Conclusion::Failed if review.report.is_interrupted => {
+            Some(format!("INTERRUPTED by {signal} after a failure"))
+        }
+        Conclusion::Failed | Conclusion::Passed => None,
+    }
+}
+
+/// States how often the passing tests have run, which is all the evidence that they are not flaky.
+pub(super) fn effort(review: &Review) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (is_focused, kind) in [(true, "with"), (false, "without")] {
+        let tests = review.tests_with(Status::Passed).filter(|test| test.is_focused == is_focused);
+        let mut runs = Vec::from_iter(tests.map(|test| test.rate.runs));
+        runs.sort_unstable();
+
+        let Some(least) = runs.first() else { continue };
+        let median = runs[(runs.len() - 1) / 2];
+        let tests = count(runs.len(), "passing test");
+        lines.push(format!(
+            "{tests} {kind} threads, timers or randomness: at least {} each, median {median}",
+            count(*least, "run")
+        ));
+    }
+    lines
+}
+
+/// Names the lines of the file of known tests that may be obsolete.
+pub(super) fn known_notes(review: &Review, max_listed: usize) -> Vec<String> {
+    let missing = Vec::from_iter(review.missing_known.iter().map(String::as_str));
+    let groups = [(&missing, "not in this suite"), (&review.passed_known, "without a failure")];
+
+    let mut notes = Vec::new();
+    for (names, state) in groups.into_iter().filter(|(names, _)| !names.is_empty()) {
+        let listed = Vec::from_iter(names.iter().take(max_listed).map(|test| line(test)));
+        let more = match names.len() - listed.len() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        notes.push(format!(
+            "{} lists {} {state}: {}{more}",
+            file_name(&review.known_file),
+            count(names.len(), "test"),
+            listed.join(", "),
+        ));
+    }
+    notes
+}
+
+/// Formats a time in a unit that suits it.
+pub(super) fn duration(nanoseconds: u64) -> String {
+    if nanoseconds < 1_000 { format!("{nanoseconds}{TIED}ns") } else { length(nanoseconds / 1_000) }
+}

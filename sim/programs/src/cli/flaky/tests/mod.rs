@@ -1,0 +1,6 @@
+//! The outputs and the verdicts of reports that no cheap search would give.
+
+mod formats;
+mod merging;
+mod samples;
+mod verdicts;
