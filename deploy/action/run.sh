@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a test, a shard or a merge, and collects its reports. Exits with the code of orrery-sim.
+# Runs a test or a search for flaky tests, a shard or a merge, and collects its reports. Exits with the code of orrery-sim.
 set -eu
 
 fail() {
@@ -7,7 +7,17 @@ fail() {
     exit 2
 }
 
-[ -n "$INPUT_FILE" ] || fail "the input 'file' is missing"
+case $INPUT_FLAKY in
+    true | True | TRUE)
+        [ -z "$INPUT_FILE" ] || fail "the inputs 'flaky' and 'file' exclude each other"
+        [ -z "$INPUT_FROM" ] || fail "the inputs 'flaky' and 'from' exclude each other"
+        ;;
+    false | False | FALSE | "")
+        [ -n "$INPUT_FILE" ] || fail "the input 'file' is missing"
+        [ -z "$INPUT_ARGUMENTS" ] || fail "the input 'arguments' needs 'flaky'"
+        ;;
+    *) fail "the input 'flaky' must be true or false" ;;
+esac
 case $INPUT_SHARD in
     *[!0-9/]*) fail "the input 'shard' must be I/N, such as 1/4" ;;
 esac
@@ -20,17 +30,28 @@ case $INPUT_MERGE in
         [ -z "$INPUT_SHARD" ] || fail "the inputs 'merge' and 'shard' exclude each other"
         set -- "$RUNNER_TEMP/orrery-sim/shards/$name"/shard-*.json
         [ -f "$1" ] || fail "no shard of '$name' has a result; see the logs of their jobs"
-        set -- merge "$INPUT_FILE" "$@"
+        if [ -n "$INPUT_FILE" ]; then
+            set -- merge "$INPUT_FILE" "$@"
+        else
+            set -- merge "$@" --junit "$reports/junit.xml"
+        fi
         ;;
     false | False | FALSE | "")
-        set -- run "$INPUT_FILE" --junit "$reports/junit.xml"
+        if [ -n "$INPUT_FILE" ]; then
+            set -- run "$INPUT_FILE" --junit "$reports/junit.xml"
+        else
+            set -- flaky --junit "$reports/junit.xml"
+        fi
         [ -z "$INPUT_SEEDS" ] || set -- "$@" --seeds "$INPUT_SEEDS"
         [ -z "$INPUT_FROM" ] || set -- "$@" --from "$INPUT_FROM"
         if [ -n "$INPUT_SHARD" ]; then
             shard=shard-${INPUT_SHARD%%/*}
             artifact=$name-$shard
             set -- "$@" --shard "$INPUT_SHARD" --out "$reports/$shard.json"
-        elif [ -n "$INPUT_TIME$INPUT_SEEDS" ]; then
+        fi
+        if [ -z "$INPUT_FILE" ]; then
+            [ -z "$INPUT_TIME" ] || set -- "$@" --time "$INPUT_TIME"
+        elif [ -z "$INPUT_SHARD" ] && [ -n "$INPUT_TIME$INPUT_SEEDS" ]; then
             # The file's own limit would cut the seeds short. Six hours is the limit of a hosted job.
             set -- "$@" --time "${INPUT_TIME:-6h}"
         fi
@@ -39,6 +60,12 @@ case $INPUT_MERGE in
 esac
 [ -z "$INPUT_DATE" ] || set -- "$@" --date "$INPUT_DATE"
 [ -z "$INPUT_DIRECTORY" ] || set -- "$@" --directory "$INPUT_DIRECTORY"
+if [ -n "$INPUT_ARGUMENTS" ]; then
+    # Each word is quoted again, so that the shell expands none.
+    words=$(python3 -I -c 'import os, shlex; print(shlex.join(shlex.split(os.environ["INPUT_ARGUMENTS"])))' 2>/dev/null) ||
+        fail "the input 'arguments' has a quotation or an escape without an end"
+    eval "set -- \"\$@\" $words"
+fi
 printf 'artifact=%s\nreports=%s\n' "$artifact" "$reports" >>"$GITHUB_OUTPUT"
 
 # A story quotes the programs' logs, which the runner must not take for its own commands.
@@ -54,9 +81,15 @@ echo "::$token::"
 [ -s "$reports/verdict.txt" ] || tail -n 20 "$reports/log.txt" >"$reports/verdict.txt"
 sed 's/^/    /' "$reports/verdict.txt" >>"$GITHUB_STEP_SUMMARY"
 
-file_name=$(basename -- "$INPUT_FILE")
-saved=${INPUT_DIRECTORY:-$(dirname -- "$INPUT_FILE")/regressions/${file_name%.*}}
-for report in "$saved"/*.ron "$saved"/*.html; do
+if [ -n "$INPUT_FILE" ]; then
+    file_name=$(basename -- "$INPUT_FILE")
+    saved=${INPUT_DIRECTORY:-$(dirname -- "$INPUT_FILE")/regressions/${file_name%.*}}
+    extension=ron
+else
+    saved=${INPUT_DIRECTORY:-regressions/flaky}
+    extension=toml
+fi
+for report in "$saved"/*."$extension" "$saved"/*.html; do
     [ ! -f "$report" ] || cp -- "$report" "$reports/"
 done
 exit "${code:-0}"

@@ -56,10 +56,20 @@ impl Job {
         command.output().unwrap()
     }
 
-    /// Installs the wheel, and returns the exit code of a test with this text.
-    fn simulate(&self, wheel: &Path, test: &str, inputs: &[(&str, &str)]) -> Option<i32> {
+    fn install(&self, wheel: &Path) {
         let installed = self.step("install.sh", &[("package", wheel.to_str().unwrap())]);
         assert!(installed.status.success(), "{installed:?}");
+    }
+
+    /// Installs the wheel, and returns the exit code of a search for flaky tests.
+    fn search(&self, wheel: &Path, inputs: &[(&str, &str)]) -> Option<i32> {
+        self.install(wheel);
+        self.step("run.sh", &[inputs, &[("flaky", "true")]].concat()).status.code()
+    }
+
+    /// Installs the wheel, and returns the exit code of a test with this text.
+    fn simulate(&self, wheel: &Path, test: &str, inputs: &[(&str, &str)]) -> Option<i32> {
+        self.install(wheel);
 
         fs::write(self.path("my test.toml"), test).unwrap();
         let common = [("file", "my test.toml"), ("seeds", "4")];
@@ -132,10 +142,41 @@ fn packaged_action_shows_an_error_in_the_summary() {
 }
 
 #[test]
+#[ignore = "builds the packages; run by `cargo verify --long`"]
+fn packaged_action_merges_shards_of_flaky_and_keeps_the_plan() {
+    let Some(packages) = &*PACKAGES else { return };
+    let merge = Job::new();
+    let downloads = merge.path("orrery-sim/shards/orrery-sim-flaky");
+    fs::create_dir_all(&downloads).unwrap();
+
+    for index in 1..=2 {
+        let shard = Job::new();
+        let inputs = [
+            ("shard", &*format!("{index}/2")),
+            ("seeds", "40"),
+            ("date", "2030-01-01"),
+            ("arguments", "-- sh -c 'test $(od -An -N1 -tu1 /dev/urandom) -lt 160'"),
+        ];
+        shard.search(&packages.wheel, &inputs);
+        assert_eq!(shard.output("artifact"), format!("orrery-sim-flaky-shard-{index}"));
+        run(Command::new("cp").arg("-R").arg(shard.output("reports") + "/.").arg(&downloads));
+    }
+
+    assert_eq!(merge.search(&packages.wheel, &[("merge", "true")]), Some(1));
+    assert!(merge.read("GITHUB_STEP_SUMMARY").contains("\n    FLAKY "));
+    for report in [".toml", "index.html", "junit.xml"] {
+        assert!(merge.keeps(report), "{report}");
+    }
+}
+
+#[test]
 fn action_names_an_invalid_input() {
     for (name, value, error) in [
         ("file", "", "'file' is missing"),
         ("shard", "1 of 4", "'shard' must"),
+        ("flaky", "yes", "'flaky' must"),
+        ("flaky", "true", "'flaky' and 'file' exclude"),
+        ("arguments", "-- pytest", "'arguments' needs 'flaky'"),
         ("merge", "yes", "'merge' must"),
         ("merge", "true", "no shard of 'test'"),
     ] {
@@ -164,6 +205,7 @@ fn workflow_scripts_pass_actionlint() {
     let page = read("docs/testing/containers.md");
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let example = blocks.find(|block| block.contains("jobs:")).unwrap();
+    let flaky_example = blocks.find(|block| block.contains("flaky:")).unwrap();
 
     // With the action in the same repository, the example's inputs are checked too.
     let repository = Job::new();
@@ -175,6 +217,10 @@ fn workflow_scripts_pass_actionlint() {
     write(
         ".github/workflows/example.yml",
         example.replace("OWNER/orrery/deploy/action@COMMIT", "./action"),
+    );
+    write(
+        ".github/workflows/flaky.yml",
+        flaky_example.replace("OWNER/orrery/deploy/action@COMMIT", "./action"),
     );
     write(".github/workflows/steps.yml", as_workflow(&read(ACTION)));
 
