@@ -133,6 +133,10 @@ impl<'a> Run<'a> {
 
         self.read_report(&ending);
         self.blame(&ending);
+        if !self.subject.has_single_tests {
+            self.meter.update(|progress| progress.results += 1);
+        }
+
         let output = self.output_text();
         let cost = self.execution.cost;
         let mut run = self.execution.finish(ending, &mut |_| Ok(()));

@@ -25,6 +25,9 @@ use crate::{
     text::file_name,
 };
 
+/// The time that the experiments on one test get while any is left. With less, none of very many tests would get a cause.
+const MIN_SHARE: Duration = Duration::from_secs(20);
+
 /// A program of the search.
 pub(super) struct Member {
     pub(super) subject: Subject,
@@ -90,8 +93,8 @@ impl Judge<'_> {
         let begun = AtomicUsize::new(0);
         let examinations = parallel::map(&suspects, workers, |test| {
             let left = suspects.len() - begun.fetch_add(1, Ordering::Relaxed);
-            let share =
-                deadline.saturating_duration_since(Instant::now()) / left.div_ceil(workers) as u32;
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let share = (time_left / left.div_ceil(workers) as u32).max(MIN_SHARE.min(time_left));
             let examination = self.examine(*test, share, self.options.jobs / workers.min(left));
             self.meter.update(|progress| progress.explained += 1);
             examination
