@@ -15,8 +15,8 @@ type Wrapper = fn(&[String], Remarks<'_>) -> Result<Option<Unwrapped>, String>;
 /// Takes a project's directory, and returns the command that runs its tests, if its files imply this runner.
 type ProjectCommand = fn(&Path) -> Option<Vec<String>>;
 
-const WRAPPERS: &[Wrapper] = &[];
-const PROJECT_COMMANDS: &[ProjectCommand] = &[];
+const WRAPPERS: &[Wrapper] = &[node::package::unwrap];
+const PROJECT_COMMANDS: &[ProjectCommand] = &[node::package::project_command];
 
 fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
     vec![
@@ -24,7 +24,11 @@ fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
         (go::matches, Arc::new(go::Go)),
         (pytest::matches, Arc::new(pytest::Pytest)),
         (unittest::matches, Arc::new(unittest::Unittest)),
-        (node::matches, Arc::new(node::Node)),
+        (node::builtin::matches, Arc::new(node::builtin::Builtin)),
+        (node::mocha::matches, Arc::new(node::mocha::Mocha)),
+        (node::jest::matches, Arc::new(node::jest::Jest)),
+        (node::vitest::matches, Arc::new(node::vitest::Vitest)),
+        (node::manager::matches, Arc::new(node::manager::Manager)),
     ]
 }
 
@@ -64,7 +68,11 @@ mod tests {
             ("python3.12 -X dev -B -m pytest", Some("pytest")),
             ("python -munittest", Some("unittest")),
             ("python script.py -m pytest", None),
-            ("node --test", Some("node")),
+            ("node --test", Some("node --test")),
+            ("node_modules/.bin/mocha", Some("mocha")),
+            ("node --experimental-vm-modules node_modules/jest/bin/jest.js", Some("jest")),
+            ("pnpm exec vitest run", Some("vitest")),
+            ("npm install jest", Some("package script")),
             ("node script.js", None),
         ] {
             let words: Vec<_> = command.split(' ').map(String::from).collect();
