@@ -16,12 +16,12 @@ use super::command::{Output, can_run};
 use crate::skip;
 
 /// An installed project. Its directory has the sources in `source`, and for Python the environment in `venv`.
-struct Project(PathBuf);
+pub(super) struct Project(pub(super) PathBuf);
 
 impl Project {
     /// Runs a shell script in an empty directory, unless the same script has already filled it. Reports the test as skipped if
     /// one of the `tools` is missing, or the script fails.
-    fn install(name: &str, tools: &[&str], script: &str) -> Option<Self> {
+    pub(super) fn install(name: &str, tools: &[&str], script: &str) -> Option<Self> {
         if !can_run(tools) {
             return None;
         }
