@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod causes;
+mod node;
 mod outputs;
 
 use serde_json::Value;
