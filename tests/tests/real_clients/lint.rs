@@ -26,6 +26,14 @@ static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
         installed::copy_files(&format!("../sim/programs/benchmark/{name}"), &copy);
     }
     installed::copy_files("../sim/programs/examples/releases", &directory.join("releases"));
+    installed::copy_files(
+        "../sim/programs/src/exec/runner/node",
+        &directory.join("sources/runners"),
+    );
+    installed::copy_files(
+        "../sim/programs/tests/front/flaky/node",
+        &directory.join("sources/sample"),
+    );
     for name in SOURCES {
         let copy = directory.join("sources").join(name);
         installed::copy_files(&format!("tests/real_clients/{name}"), &copy);
