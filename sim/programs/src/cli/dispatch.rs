@@ -9,11 +9,11 @@ use super::{
     arguments::{Cli, Command, Merge},
     check, demo, exec, flaky, init, init_from, manual, simulate,
 };
-use crate::{exec::runner::run_as_hook, flaky::options::DEFAULT_DIRECTORY, text::file_name};
+use crate::{flaky::options::DEFAULT_DIRECTORY, text::file_name};
 
 /// Runs `orrery-sim` with the arguments of the process.
 pub fn main() -> ExitCode {
-    let outcome = run_as_hook().unwrap_or_else(|| run(Cli::parse().command));
+    let outcome = run(Cli::parse().command);
 
     outcome.unwrap_or_else(|error| {
         harness::low_level::text::print_stderr(&format!("error: {error}"));

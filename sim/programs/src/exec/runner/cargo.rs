@@ -8,7 +8,7 @@ use std::{
 use serde_json::Value;
 
 use super::{
-    hook::Recording,
+    hook::{Mode, Recording},
     interface::{Build, BuiltProgram, Invocation, Remarks, Runner, number_of, words_of},
     tool::{build_failure, is_flag, run_tool},
 };
@@ -113,9 +113,9 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
     check_target(&compiled.stdout)?;
 
     // Its output would repeat the warnings, and claim that the programs have run.
-    let recording = Recording::new()?;
-    let hooks = RUNNER_VARIABLES.map(|name| (name, Recording::hook()));
-    let recorded = recording.run(cargo(&[]).envs(hooks))?;
+    let recording = Recording::new(Mode::Skip)?;
+    let hooks = RUNNER_VARIABLES.map(|name| (name, recording.hook()));
+    let recorded = run_tool(cargo(&[]).envs(hooks))?;
     if !recorded.status.success() {
         let _ = io::stderr().write_all(&recorded.stderr);
         return Err(build_failure("cargo", &recorded));

@@ -9,9 +9,9 @@ use std::{
 use harness::low_level::text::print_stderr;
 
 use super::{
-    hook::Recording,
+    hook::{Mode, Recording},
     interface::{Build, BuiltProgram, Invocation, Remarks, Runner},
-    tool::{build_failure, is_flag},
+    tool::{build_failure, is_flag, run_tool},
 };
 use crate::exec::outcome::Ending;
 
@@ -88,13 +88,12 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
     check_flags(rest)?;
 
     // With any `-count`, Go does not take an earlier result from its cache.
-    let recording = Recording::new()?;
+    let recording = Recording::new(Mode::Copy)?;
     let mut go = Command::new(program);
-    go.args(head).args(["-count=1", "-exec", &Recording::hook()]).args(rest);
-    recording.keep_programs(&mut go);
+    go.args(head).args(["-count=1", "-exec", &recording.hook()]).args(rest);
 
     remark("go builds the tests once, on this machine, and only its test programs are simulated");
-    let output = recording.run(go.stderr(Stdio::inherit()))?;
+    let output = run_tool(go.stderr(Stdio::inherit()))?;
     if !output.status.success() {
         // It reports `ok` for each package that has only been recorded.
         let report = String::from_utf8_lossy(&output.stdout);

@@ -1,34 +1,29 @@
 //! The hook through which a build tool hands over its test programs.
 //!
-//! Cargo and Go can start each test program through a wrapper. That is `orrery-sim` itself, which only records the call and
-//! reports a pass. So the tool chooses the programs, their arguments, their variables and their directories, as it always does.
+//! Cargo, nextest and Go can start each test program through a wrapper. That is `hook.sh`, which records the call and reports a
+//! pass. So the tool chooses the programs, their arguments, their variables and their directories, as it always does.
 
 use std::{
     env,
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
-    process::{self, Command, ExitCode, Output},
+    process,
     time::SystemTime,
 };
 
 use tempfile::{NamedTempFile, TempDir};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{interface::TestProgram, tool::run_tool};
+use super::interface::TestProgram;
 use crate::host::{
     aliases::KEPT_PROGRAMS,
     cache::{self, EntryKind},
 };
 
-/// The first argument of the hook. It is no command for users.
-const HOOK_ARGUMENT: &str = "record-test-program";
-/// The variables that name the file of the records, and the directory for programs that the tool will delete.
-const RECORDS_VARIABLE: &str = "ORRERY_SIM_RECORDS";
-const KEPT_VARIABLE: &str = "ORRERY_SIM_KEPT_PROGRAMS";
-/// The variables that describe the user's shell or the hook, even if the tool has changed them.
-const DROPPED_VARIABLES: [&str; 7] =
-    ["OLDPWD", "PATH", "PWD", "SHLVL", "_", RECORDS_VARIABLE, KEPT_VARIABLE];
+const SCRIPT_NAME: &str = "hook.sh";
+/// The variables that describe the user's shell, even if the tool has changed them.
+const DROPPED_VARIABLES: [&str; 5] = ["OLDPWD", "PATH", "PWD", "SHLVL", "_"];
 /// The prefixes of those that describe an installation of Rust. The runner of a target is the hook, whose path has our process id.
 const DROPPED_PREFIXES: [&str; 5] =
     ["CARGO_HOME", "CARGO_TARGET_X86_64_", "RUSTUP_", "RUST_RECURSION_COUNT", "SSL_CERT_"];
@@ -36,57 +31,100 @@ const DROPPED_PREFIXES: [&str; 5] =
 const PACKAGE_VARIABLES: [&str; 3] = ["CARGO_BIN_EXE_", "CARGO_MANIFEST_", "CARGO_PKG_"];
 const KEPT_PROGRAM: EntryKind = EntryKind { extension: "test", max_bytes: 1 << 30 };
 
+/// The action of the hook, beside its record.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Skip,
+    /// It keeps a copy of the program, which the tool will delete.
+    Copy,
+    /// It runs the program, because the tool needs its list of tests.
+    Run,
+}
+
 /// The records of one run of a tool.
 pub(super) struct Recording {
     pub(super) scratch: TempDir,
+    /// That directory, which the hook reaches through our descriptor.
+    handle: File,
+    mode: Mode,
 }
 
 impl Recording {
-    pub(super) fn new() -> Result<Self, String> {
-        let scratch = tempfile::tempdir()
-            .map_err(|error| format!("cannot create a temporary directory: {error}"))?;
-        Ok(Self { scratch })
+    pub(super) fn new(mode: Mode) -> Result<Self, String> {
+        let create = || -> io::Result<Self> {
+            let scratch = tempfile::tempdir()?;
+            fs::write(scratch.path().join(SCRIPT_NAME), include_str!("hook.sh"))?;
+            Ok(Self { handle: File::open(scratch.path())?, scratch, mode })
+        };
+        create().map_err(|error| format!("cannot create a temporary directory: {error}"))
     }
 
-    /// Returns the command of the hook. Tools split it at spaces, which the real path of our executable may have.
-    pub(super) fn hook() -> String {
-        format!("/proc/{}/exe {HOOK_ARGUMENT}", process::id())
-    }
-
-    /// Makes the hook keep a copy of each program.
-    pub(super) fn keep_programs(&self, tool: &mut Command) {
-        // A program sees its own path, so that should be the same when a seed is repeated.
-        let cached = cache::subdirectory(KEPT_PROGRAMS, KEPT_PROGRAM);
-        tool.env(KEPT_VARIABLE, cached.as_deref().unwrap_or(self.scratch.path()));
-    }
-
-    /// Runs a tool that has the hook, and returns its outputs, unless they are passed on.
-    pub(super) fn run(&self, tool: &mut Command) -> Result<Output, String> {
-        run_tool(tool.env(RECORDS_VARIABLE, self.path()))
+    /// Returns the command of the hook. Tools split it at spaces, which the real path of the script may have.
+    pub(super) fn hook(&self) -> String {
+        let mode = match self.mode {
+            Mode::Skip => "skip",
+            Mode::Copy => "copy",
+            Mode::Run => "run",
+        };
+        let descriptor = descriptor_of(&self.handle);
+        format!("/bin/sh /proc/{}/fd/{descriptor}/{SCRIPT_NAME} {mode}", process::id())
     }
 
     /// Returns the programs in the order of their calls, each with only the variables that the tool has set.
     pub(super) fn programs(&self) -> Result<Vec<TestProgram>, String> {
-        let unreadable = |cause: String| format!("cannot read the list of test programs: {cause}");
-        let text = match fs::read_to_string(self.path()) {
-            Ok(text) => text,
+        self.read_calls().map_err(|error| format!("cannot record the test programs: {error}"))
+    }
+
+    fn read_calls(&self) -> io::Result<Vec<TestProgram>> {
+        let calls = match fs::read_to_string(self.scratch.path().join("calls")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(unreadable(error.to_string())),
+            calls => calls?,
         };
 
+        // A program sees its own path, so that should be the same when a seed is repeated.
+        let is_copied = self.mode == Mode::Copy;
+        let cached = is_copied.then(|| cache::subdirectory(KEPT_PROGRAMS, KEPT_PROGRAM)).flatten();
+        let kept = cached.as_deref().unwrap_or(self.scratch.path());
+
         let mut programs = Vec::new();
-        for line in text.lines() {
-            let mut program: TestProgram =
-                serde_json::from_str(line).map_err(|error| unreadable(error.to_string()))?;
-            program.variables.retain(|name, value| is_set_by_tool(name, value));
+        for call in calls.lines().map(|name| self.scratch.path().join(name)) {
+            let mut program = read_call(&call)?;
+            if is_copied {
+                program.executable = keep(&call.join("program"), &program.executable, kept)?;
+            }
+            fs::remove_dir_all(call)?;
             programs.push(program);
         }
         Ok(programs)
     }
+}
 
-    fn path(&self) -> PathBuf {
-        self.scratch.path().join("programs.jsonl")
-    }
+#[cfg(unix)]
+fn descriptor_of(file: &File) -> i32 {
+    std::os::fd::AsRawFd::as_raw_fd(file)
+}
+
+#[cfg(not(unix))]
+fn descriptor_of(_: &File) -> i32 {
+    unreachable!("a suite is prepared only on Linux")
+}
+
+fn read_call(call: &Path) -> io::Result<TestProgram> {
+    let directory = fs::read_to_string(call.join("directory"))?;
+    let directory = PathBuf::from(directory.strip_suffix('\n').unwrap_or(&directory));
+
+    let words = fs::read(call.join("words"))?;
+    let words = String::from_utf8_lossy(&words);
+    let mut words = words.split_terminator('\0').map(String::from);
+    let executable = std::path::absolute(directory.join(words.next().unwrap_or_default()))?;
+
+    let variables = fs::read(call.join("variables"))?
+        .split(|byte| *byte == 0)
+        .filter_map(|entry| str::from_utf8(entry).ok()?.split_once('='))
+        .filter(|(name, value)| is_set_by_tool(name, value))
+        .map(|(name, value)| (name.into(), value.into()))
+        .collect();
+    Ok(TestProgram { executable, arguments: words.collect(), variables, directory })
 }
 
 fn is_set_by_tool(name: &str, value: &str) -> bool {
@@ -96,39 +134,10 @@ fn is_set_by_tool(name: &str, value: &str) -> bool {
     !is_dropped && (has_prefix(&PACKAGE_VARIABLES) || !is_inherited)
 }
 
-/// Records a test program, if a tool has started this process as its hook.
-pub(crate) fn run_as_hook() -> Option<Result<ExitCode, String>> {
-    let records = env::var_os(RECORDS_VARIABLE)?;
-    let mut words = env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    words.next().filter(|word| word == HOOK_ARGUMENT)?;
-    let executable = words.next()?;
-
-    let recorded = record(records.as_ref(), executable.as_ref(), words.collect());
-    Some(match recorded {
-        Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) => Err(format!("cannot record the test program {executable}: {error}")),
-    })
-}
-
-fn record(records: &Path, executable: &Path, arguments: Vec<String>) -> io::Result<()> {
-    let executable = match env::var_os(KEPT_VARIABLE) {
-        Some(directory) => keep(executable, directory.as_ref())?,
-        None => std::path::absolute(executable)?,
-    };
-    let variables = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
-    let program = TestProgram { executable, arguments, variables, directory: env::current_dir()? };
-
-    // Go runs several hooks at once, so each record is one write.
-    let line = serde_json::to_string(&program)? + "\n";
-    File::options().append(true).create(true).open(records)?.write_all(line.as_bytes())
-}
-
-/// Copies an executable to a path that depends only on its name and its content.
-fn keep(executable: &Path, directory: &Path) -> io::Result<PathBuf> {
+/// Copies an executable to a path that depends only on its original name and its content.
+fn keep(executable: &Path, original: &Path, directory: &Path) -> io::Result<PathBuf> {
     let bytes = fs::read(executable)?;
-    let stem = executable.file_stem().unwrap_or_default().to_string_lossy();
+    let stem = original.file_stem().unwrap_or_default().to_string_lossy();
     let name = format!("{stem}-{:016x}.{}", xxh3_64(&bytes), KEPT_PROGRAM.extension);
     let path = directory.join(name);
 

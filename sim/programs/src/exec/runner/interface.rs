@@ -14,7 +14,6 @@ pub(crate) const NO_TEST: &str = "no test has run, so nothing was checked";
 pub(crate) type Remarks<'a> = &'a dyn Fn(&str);
 
 /// A test program, as its tool would start it.
-#[derive(Serialize, Deserialize)]
 pub(crate) struct TestProgram {
     pub(crate) executable: PathBuf,
     pub(crate) arguments: Vec<String>,

@@ -23,7 +23,6 @@ mod tool;
 mod unittest;
 
 pub(crate) use self::{
-    hook::run_as_hook,
     interface::{Build, NO_TEST, Remarks, Runner},
     rustup::rust_variables,
     shim::resolve_shim,
