@@ -1,21 +1,25 @@
 //! `cargo test`, whose hook is the *runner* of a target.
 
 use std::{
+    collections::BTreeSet,
     io::{self, Write as _},
+    path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::OnceLock,
 };
-
-use serde_json::Value;
 
 use super::{
+    cargo_target::{MANIFEST, targets_in},
     hook::{Mode, Recording},
-    interface::{Build, BuiltProgram, Invocation, Remarks, Runner, number_of, words_of},
+    interface::{
+        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Remarks, Runner, Selection,
+    },
+    libtest,
     tool::{build_failure, is_flag, run_tool},
 };
-use crate::host::executable::Executable;
 
 /// The variables that set the runners of the targets whose programs a node can run.
-const RUNNER_VARIABLES: [&str; 2] = [
+pub(super) const RUNNER_VARIABLES: [&str; 2] = [
     "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER",
     "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER",
 ];
@@ -44,10 +48,18 @@ const REJECTED_FLAGS: [(&str, &str); 3] = [
     ("--message-format", "the messages of the build are read by orrery-sim"),
 ];
 
-pub(super) struct Cargo;
+#[derive(Default)]
+pub(super) struct Cargo {
+    /// The programs of its build that have Rust's own harness. Any other gets no flag of ours, and counts as one test.
+    libtest_programs: OnceLock<BTreeSet<PathBuf>>,
+}
 
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
-    name == "cargo" && subcommand(arguments).is_some()
+    name == "cargo" && subcommand(arguments, &["test", "t"]).is_some()
+}
+
+pub(super) fn project_command(directory: &Path) -> Option<Vec<String>> {
+    directory.join(MANIFEST).is_file().then(|| vec!["cargo".into(), "test".into()])
 }
 
 impl Runner for Cargo {
@@ -60,48 +72,77 @@ impl Runner for Cargo {
         invocation: &Invocation,
         remarks: Remarks<'_>,
     ) -> Result<Option<Build>, String> {
-        build(&invocation.program, &invocation.arguments, remarks).map(Some)
+        let (build, libtest_programs) = build(&invocation.program, &invocation.arguments, remarks)?;
+        self.libtest_programs.set(libtest_programs).expect("a runner builds once");
+        Ok(Some(build))
     }
 
     fn tests_in(&self, line: &str) -> Option<i64> {
-        match words_of(line)[..] {
-            ["test", "result:", _, passed, "passed", ..] => number_of(passed),
-            [_, "test" | "tests", _, "benchmark" | "benchmarks"] => Some(0),
-            _ => None,
+        libtest::tests_in(line)
+    }
+
+    fn failure_in(&self, line: &str) -> Option<String> {
+        libtest::failure_in(line)
+    }
+
+    fn abilities(&self, invocation: &Invocation) -> Abilities {
+        if self.uses_libtest(invocation) {
+            libtest::abilities(invocation)
+        } else {
+            Abilities::default()
         }
+    }
+
+    fn instrument(
+        &self,
+        invocation: &Invocation,
+        selection: &Selection,
+    ) -> Option<Instrumentation> {
+        self.uses_libtest(invocation).then(|| libtest::instrument(invocation, selection))
     }
 }
 
-/// Returns the position of `test` among the arguments of cargo, if that is their subcommand.
-fn subcommand(arguments: &[String]) -> Option<usize> {
+impl Cargo {
+    fn uses_libtest(&self, invocation: &Invocation) -> bool {
+        let program = Path::new(&invocation.program);
+        self.libtest_programs.get().is_some_and(|programs| programs.contains(program))
+    }
+}
+
+/// Returns the position of the subcommand among the arguments of cargo, if it has one of some names.
+pub(super) fn subcommand(arguments: &[String], names: &[&str]) -> Option<usize> {
     let mut words = arguments.iter().map(String::as_str).enumerate();
     while let Some((index, word)) = words.next() {
         if FLAGS_WITH_VALUES.contains(&word) {
             words.next();
         } else if !word.starts_with(['-', '+']) {
-            return matches!(word, "test" | "t").then_some(index);
+            return names.contains(&word).then_some(index);
         }
     }
     None
 }
 
-fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Build, String> {
-    let (head, rest) = arguments.split_at(subcommand(arguments).expect("it is `cargo test`") + 1);
+/// Returns the build, and those of its executables that use libtest.
+fn build(
+    program: &str,
+    arguments: &[String],
+    remark: Remarks<'_>,
+) -> Result<(Build, BTreeSet<PathBuf>), String> {
+    let position = subcommand(arguments, &["test", "t"]).expect("it is `cargo test`");
+    let (head, rest) = arguments.split_at(position + 1);
     let has_flag = |flags: &[&str]| {
         rest.iter().take_while(|word| *word != "--").any(|word| is_flag(word, flags))
     };
     if let Some((flag, reason)) = REJECTED_FLAGS.iter().find(|(flag, _)| has_flag(&[flag])) {
         return Err(format!("`cargo test {flag}` cannot be simulated: {reason}"));
     }
-
-    // This is cargo's default without the doc tests, which might run on the host.
-    let selection = (!has_flag(&SELECTIONS)).then_some("--tests");
     let cargo = |flags: &[&str]| {
         let mut cargo = Command::new(program);
-        cargo.args(head).args(selection).args(flags).args(rest);
+        cargo.args(head).args(flags).args(rest);
         cargo
     };
 
+    // With the user's own selection, this also builds the examples, which a test may start.
     remark(
         "cargo builds the tests once, on this machine, and only its test programs are simulated",
     );
@@ -110,12 +151,15 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
     if !compiled.status.success() {
         return Err(build_failure("cargo", &compiled));
     }
-    check_target(&compiled.stdout)?;
+    let targets = targets_in(&compiled.stdout)?;
+
+    // This is cargo's default without the doc tests, which might run on the host.
+    let selection = (!has_flag(&SELECTIONS)).then_some("--tests");
 
     // Its output would repeat the warnings, and claim that the programs have run.
     let recording = Recording::new(Mode::Skip)?;
     let hooks = RUNNER_VARIABLES.map(|name| (name, recording.hook()));
-    let recorded = run_tool(cargo(&[]).envs(hooks))?;
+    let recorded = run_tool(cargo(selection.as_slice()).envs(hooks))?;
     if !recorded.status.success() {
         let _ = io::stderr().write_all(&recorded.stderr);
         return Err(build_failure("cargo", &recorded));
@@ -125,28 +169,32 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
         remark("not checked: doc tests, which rustdoc compiles as it runs them");
     }
 
-    // Only the hash in its file's name distinguishes the tests of a library from those of its program.
     let mut programs = Vec::new();
+    let mut libtest_programs = BTreeSet::new();
     for program in recording.programs()? {
+        let target = targets.get(&program.executable);
+        if target.is_some_and(|target| target.uses_libtest) {
+            libtest_programs.insert(program.executable.clone());
+        }
+
+        // Only the hash in its file's name distinguishes the tests of a library from those of its program.
         let name =
             program.executable.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        programs.push(BuiltProgram { label: name.clone(), name, program });
+        let label = unique_label(target.map_or(&name, |target| &target.source), &programs);
+        programs.push(BuiltProgram { name, label, program });
     }
-    Ok(Build {
-        programs,
-        goes_on_after_failure: has_flag(&["--no-fail-fast"]),
-        scratch: recording.scratch,
-    })
+
+    let goes_on_after_failure = has_flag(&["--no-fail-fast"]);
+    Ok((Build { programs, goes_on_after_failure, scratch: recording.scratch }, libtest_programs))
 }
 
-/// Rejects a build for another machine. Cargo would pass its programs to the user's own runner, which really runs them.
-fn check_target(messages: &[u8]) -> Result<(), String> {
-    for line in String::from_utf8_lossy(messages).lines() {
-        // A procedural macro may print anything.
-        let message: Value = serde_json::from_str(line).unwrap_or_default();
-        if let Some(executable) = message["executable"].as_str() {
-            Executable::find(executable.as_ref())?;
-        }
+/// Numbers the targets that share a source file.
+fn unique_label(source: &str, earlier: &[BuiltProgram]) -> String {
+    let mut label = source.to_owned();
+    let mut number = 1;
+    while earlier.iter().any(|program| program.label == label) {
+        number += 1;
+        label = format!("{source} ({number})");
     }
-    Ok(())
+    label
 }

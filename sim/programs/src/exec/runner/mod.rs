@@ -8,15 +8,18 @@
 //! | Any other, and each in an image | In each run, with its tests |
 
 mod cargo;
+mod cargo_target;
 mod go;
 mod hook;
 pub(crate) mod interface;
+mod libtest;
 mod node;
 pub(crate) mod plain;
 mod pytest;
 mod python;
 pub(crate) mod registry;
 pub(crate) mod report;
+mod rust_panic;
 mod rustup;
 mod shim;
 mod tool;

@@ -16,11 +16,12 @@ type Wrapper = fn(&[String], Remarks<'_>) -> Result<Option<Unwrapped>, String>;
 type ProjectCommand = fn(&Path) -> Option<Vec<String>>;
 
 const WRAPPERS: &[Wrapper] = &[node::package::unwrap];
-const PROJECT_COMMANDS: &[ProjectCommand] = &[node::package::project_command];
+const PROJECT_COMMANDS: &[ProjectCommand] =
+    &[cargo::project_command, node::package::project_command];
 
 fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
     vec![
-        (cargo::matches, Arc::new(cargo::Cargo)),
+        (cargo::matches, Arc::new(cargo::Cargo::default())),
         (go::matches, Arc::new(go::Go)),
         (pytest::matches, Arc::new(pytest::Pytest)),
         (unittest::matches, Arc::new(unittest::Unittest)),
