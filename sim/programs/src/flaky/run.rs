@@ -225,6 +225,7 @@ impl<'a> Run<'a> {
     }
 
     fn apply(&mut self, event: TestEvent) {
+        let is_fatal = matches!(event, TestEvent::Crashed { .. });
         let (test, outcome) = match event {
             TestEvent::Listed { test } => {
                 self.listed
@@ -241,7 +242,8 @@ impl<'a> Run<'a> {
             TestEvent::End { test } => (test, None),
             TestEvent::Passed { test } => (test, Some(Outcome::Passed)),
             TestEvent::Skipped { test } => (test, Some(Outcome::Skipped)),
-            TestEvent::Failed { test, message, place } => {
+            TestEvent::Failed { test, message, place }
+            | TestEvent::Crashed { test, message, place } => {
                 self.failures += 1;
                 let limit = if self.failures > MAX_FULL_MESSAGES {
                     MAX_SHORT_MESSAGE_BYTES
@@ -250,7 +252,7 @@ impl<'a> Run<'a> {
                 };
                 let message = cut(strip_ansi_codes(message.trim()).into_owned(), limit);
                 let place = place.map(|place| cut(place, MAX_SHORT_MESSAGE_BYTES));
-                (test, Some(Outcome::Failed(Failure { message, place, is_fatal: false })))
+                (test, Some(Outcome::Failed(Failure { message, place, is_fatal })))
             }
         };
 

@@ -37,10 +37,34 @@ pub(crate) enum TestEvent {
         #[serde(default)]
         place: Option<String>,
     },
+    /// Like `Failed`, for a test that has ended its program. The tests after it have not had their turn.
+    Crashed {
+        test: String,
+        message: String,
+        #[serde(default)]
+        place: Option<String>,
+    },
     /// Something other than a test has failed, such as the import of a file of tests.
     Error {
         message: String,
     },
+}
+
+impl TestEvent {
+    /// Puts a text before the name of its test.
+    pub(crate) fn with_prefix(mut self, prefix: &str) -> Self {
+        match &mut self {
+            Self::Listed { test }
+            | Self::Begin { test }
+            | Self::End { test }
+            | Self::Passed { test }
+            | Self::Skipped { test }
+            | Self::Failed { test, .. }
+            | Self::Crashed { test, .. } => test.insert_str(0, prefix),
+            Self::Error { .. } => {}
+        }
+        self
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
