@@ -35,7 +35,15 @@ impl Project {
 
         // Cargo gives tests a directory among its outputs, which may be outside the project.
         let outputs = executable.ancestors().find(|directory| is_cache(directory));
-        roots.extend(outputs.and_then(|directory| top_of(directory).ok()));
+        if let Some(outputs) = outputs
+            && let Ok(top) = top_of(outputs)
+        {
+            // A node sees them at an alias of their own, which is not below their top.
+            if !roots.iter().any(|root| outputs.starts_with(root)) {
+                roots.insert(text_of(outputs)?);
+            }
+            roots.insert(top);
+        }
 
         let mut hidden = children(&source.root)?;
         hidden.retain(|path| {
