@@ -9,10 +9,12 @@ use std::{
 };
 
 use super::{
+    cargo_image,
     cargo_target::{MANIFEST, targets_in},
     hook::{Mode, Recording},
     interface::{
-        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Remarks, Runner, Selection,
+        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Origin, Remarks, Runner,
+        Selection,
     },
     libtest,
     tool::{build_failure, is_flag, run_tool},
@@ -23,6 +25,7 @@ pub(super) const RUNNER_VARIABLES: [&str; 2] = [
     "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER",
     "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER",
 ];
+const SUBCOMMANDS: [&str; 2] = ["test", "t"];
 /// The flags before the subcommand whose value is the next word.
 const FLAGS_WITH_VALUES: [&str; 4] = ["--color", "--config", "-C", "-Z"];
 /// The flags that choose what is tested. With any of them, cargo runs no doc test.
@@ -55,7 +58,7 @@ pub(super) struct Cargo {
 }
 
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
-    name == "cargo" && subcommand(arguments, &["test", "t"]).is_some()
+    name == "cargo" && subcommand(arguments, &SUBCOMMANDS).is_some()
 }
 
 pub(super) fn project_command(directory: &Path) -> Option<Vec<String>> {
@@ -98,6 +101,10 @@ impl Runner for Cargo {
         invocation: &Invocation,
         selection: &Selection,
     ) -> Option<Instrumentation> {
+        if invocation.origin == Origin::Image {
+            let position = subcommand(&invocation.arguments, &SUBCOMMANDS)?;
+            return Some(cargo_image::instrument(invocation, position));
+        }
         self.uses_libtest(invocation).then(|| libtest::instrument(invocation, selection))
     }
 }
@@ -128,7 +135,7 @@ fn build(
     arguments: &[String],
     remark: Remarks<'_>,
 ) -> Result<(Build, BTreeSet<PathBuf>), String> {
-    let position = subcommand(arguments, &["test", "t"]).expect("it is `cargo test`");
+    let position = subcommand(arguments, &SUBCOMMANDS).expect("it is `cargo test`");
     let (head, rest) = arguments.split_at(position + 1);
     let has_flag = |flags: &[&str]| {
         rest.iter().take_while(|word| *word != "--").any(|word| is_flag(word, flags))

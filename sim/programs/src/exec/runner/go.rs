@@ -9,8 +9,12 @@ use std::{
 use harness::low_level::text::print_stderr;
 
 use super::{
+    go_image, go_output, go_testing,
     hook::{Mode, Recording},
-    interface::{Build, BuiltProgram, Invocation, Remarks, Runner},
+    interface::{
+        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Origin, Remarks, Runner,
+        Selection,
+    },
     tool::{build_failure, is_flag, run_tool},
 };
 use crate::exec::outcome::Ending;
@@ -33,6 +37,10 @@ pub(super) struct Go;
 
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
     name == "go" && first_flag(arguments).is_some()
+}
+
+pub(super) fn project_command(directory: &Path) -> Option<Vec<String>> {
+    directory.join("go.mod").is_file().then(|| ["go", "test", "./..."].map(String::from).into())
 }
 
 impl Runner for Go {
@@ -61,6 +69,31 @@ impl Runner for Go {
             Some(0)
         } else {
             line.ends_with("PASS").then_some(1)
+        }
+    }
+
+    fn failure_in(&self, line: &str) -> Option<String> {
+        go_output::failure_in(line)
+    }
+
+    fn abilities(&self, invocation: &Invocation) -> Abilities {
+        match invocation.origin {
+            Origin::Build => go_testing::abilities(invocation),
+            Origin::Host | Origin::Image => Abilities::default(),
+        }
+    }
+
+    fn instrument(
+        &self,
+        invocation: &Invocation,
+        selection: &Selection,
+    ) -> Option<Instrumentation> {
+        match invocation.origin {
+            Origin::Build => Some(go_testing::instrument(invocation, selection)),
+            Origin::Image => {
+                Some(go_image::instrument(invocation, first_flag(&invocation.arguments)?))
+            }
+            Origin::Host => None,
         }
     }
 

@@ -4,15 +4,22 @@
 //!
 //! | Runner | Runs |
 //! | --- | --- |
-//! | [`cargo`], [`go`] | Once on the host, where it builds the test programs and hands each to our [`hook`] |
+//! | [`cargo`], [`go`], [`nextest`] | Once on the host, where it builds the test programs and hands each to our [`hook`] |
 //! | Any other, and each in an image | In each run, with its tests |
 
 mod cargo;
+mod cargo_image;
 mod cargo_target;
 mod go;
+mod go_crash;
+mod go_image;
+mod go_output;
+mod go_testing;
 mod hook;
 pub(crate) mod interface;
 mod libtest;
+mod nextest;
+mod nextest_options;
 mod node;
 pub(crate) mod plain;
 mod pytest;

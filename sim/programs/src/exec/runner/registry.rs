@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use super::{
     cargo, go,
     interface::{Remarks, Runner, Unwrapped},
-    node, pytest, unittest,
+    nextest, node, pytest, unittest,
 };
 
 /// Takes the file name of a program and its arguments, and returns whether they start a runner.
@@ -17,11 +17,12 @@ type ProjectCommand = fn(&Path) -> Option<Vec<String>>;
 
 const WRAPPERS: &[Wrapper] = &[node::package::unwrap];
 const PROJECT_COMMANDS: &[ProjectCommand] =
-    &[cargo::project_command, node::package::project_command];
+    &[cargo::project_command, go::project_command, node::package::project_command];
 
 fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
     vec![
         (cargo::matches, Arc::new(cargo::Cargo::default())),
+        (nextest::matches, Arc::new(nextest::Nextest::default())),
         (go::matches, Arc::new(go::Go)),
         (pytest::matches, Arc::new(pytest::Pytest)),
         (unittest::matches, Arc::new(unittest::Unittest)),
@@ -63,6 +64,8 @@ mod tests {
             ("cargo test", Some("cargo test")),
             ("/bin/cargo +nightly --color never -q t --lib", Some("cargo test")),
             ("cargo run -- test", None),
+            ("cargo nextest -P ci run", Some("cargo nextest")),
+            ("cargo nextest list", None),
             ("go -C server test ./...", Some("go test")),
             ("go run test", None),
             (".venv/bin/pytest -q", Some("pytest")),
