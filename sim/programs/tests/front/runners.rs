@@ -131,6 +131,42 @@ fn cargo_builds_once_and_its_race_repeats() {
 }
 
 #[test]
+fn cargo_keeps_its_examples_its_directories_and_no_fail_fast() {
+    const LATER: &str = r#"#[test]
+fn later() {
+    std::fs::write(concat!(env!("CARGO_TARGET_TMPDIR"), "/file"), "").unwrap();
+    assert!(std::path::Path::new("target/debug/examples/helper").exists());
+}
+"#;
+
+    if !can_run(&["cargo"]) {
+        return;
+    }
+    let directory = fill(
+        Directory::new(),
+        &[
+            ("Cargo.toml", "[workspace]\n[package]\nname = 'sample'\nedition = '2021'"),
+            ("examples/helper.rs", "fn main() {}"),
+            ("tests/a.rs", "#[test] fn earlier() { panic!() }"),
+            ("tests/b.rs", LATER),
+        ],
+    );
+    let outside = Directory::new();
+    let run = |arguments| {
+        let mut command = directory.command(arguments);
+        command
+            .env("CARGO_TARGET_DIR", "target")
+            .env("CARGO_BUILD_BUILD_DIR", outside.path("build"));
+        Output::of(&mut command).exits_with(101).stdout
+    };
+
+    let all = run("exec -- cargo test --no-fail-fast");
+    assert!(all.contains("later ... ok"), "{all}");
+    let first = run("exec -- cargo test");
+    assert!(!first.contains("later"), "{first}");
+}
+
+#[test]
 fn only_commands_of_rust_get_its_installation() {
     const TEST: &str = r#"#[test]
 fn starts_the_compiler() {

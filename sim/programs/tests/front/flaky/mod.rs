@@ -2,6 +2,7 @@
 #![cfg(unix)]
 
 mod causes;
+mod compiled;
 mod node;
 mod outputs;
 
