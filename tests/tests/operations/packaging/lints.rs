@@ -24,6 +24,8 @@ fn shell_scripts_pass_shellcheck() {
         "../fuzz/benchmark.sh",
         "../sim/programs/examples/shell/audit.sh",
         "../sim/programs/examples/shell/save.sh",
+        "../sim/programs/src/exec/runner/hook.sh",
+        "../sim/programs/src/exec/runner/nextest.bash",
         "../tests/tests/servers/clusters/mini-redis.sh",
         "../tests/verify/only-package.sh",
     ]
