@@ -168,7 +168,7 @@ fn sample_of_cargo_has_each_cause() {
     };
     let directory = project(&[
         ("Cargo.toml", MANIFEST),
-        ("src/lib.rs", "mod healthy;\nmod shop;\nmod trivial;"),
+        ("src/lib.rs", "#![cfg(test)]\nmod healthy;\nmod shop;\nmod trivial;"),
         ("src/healthy.rs", include_str!("cargo/healthy.rs")),
         ("src/shop.rs", include_str!("cargo/flaky.rs")),
         ("src/trivial.rs", &String::from_iter((0..TRIVIAL_TESTS).map(trivial))),
