@@ -35,6 +35,11 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    /// Returns whether the runner has named a failed test or assertion.
+    pub(crate) fn names_failure(&self) -> bool {
+        !self.failures.is_empty()
+    }
+
     /// Returns whether another run shows this failure, or a part of it, and nothing else.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.ending == other.ending

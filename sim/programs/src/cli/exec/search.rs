@@ -92,7 +92,9 @@ pub(super) fn search(
             // After a pass, the seed's order must be the cause even of such an ending.
             let ending = &failure.run.output.ending;
             let is_first = record.passed == 0;
-            if let Some(cause) = suite.obstacle(ending).filter(|_| is_first) {
+            // With `-x`, pytest-xdist reports a failed test as an interruption.
+            let may_lack_verdict = is_first && !failure.identity.names_failure();
+            if let Some(cause) = suite.obstacle(ending).filter(|_| may_lack_verdict) {
                 remark(&format!("no verdict: {cause}"));
             } else {
                 let may_always_fail = is_first && suite.runner.is_some();
