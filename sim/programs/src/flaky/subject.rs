@@ -136,6 +136,9 @@ pub(super) fn prepare(
         ..Preparation::new(&direct, remarks)
     };
     let suite = preparation.prepare()?;
+    if let Some(runner) = &suite.runner {
+        runner.warm_up(&suite.programs[0].invocation, remarks);
+    }
 
     let is_only = suite.programs.len() == 1;
     let subjects =

@@ -176,6 +176,9 @@ pub(crate) trait Runner: Send + Sync {
         ending.exit_code()
     }
 
+    /// Fills the caches on the host without which each run of a search would repeat some work.
+    fn warm_up(&self, _invocation: &Invocation, _remarks: Remarks<'_>) {}
+
     fn abilities(&self, _invocation: &Invocation) -> Abilities {
         Abilities::default()
     }
