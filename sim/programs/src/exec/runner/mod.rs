@@ -24,6 +24,8 @@ mod node;
 pub(crate) mod plain;
 mod pytest;
 mod python;
+mod python_bytecode;
+mod python_wrappers;
 pub(crate) mod registry;
 pub(crate) mod report;
 mod rust_panic;

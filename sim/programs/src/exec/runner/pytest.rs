@@ -4,9 +4,10 @@ use std::path::Path;
 
 use super::{
     interface::{
-        Abilities, Instrumentation, Invocation, NO_TEST, Runner, Selection, number_of, words_of,
+        Abilities, Instrumentation, Invocation, NO_TEST, Remarks, Runner, Selection, number_of,
+        words_of,
     },
-    python,
+    python, python_bytecode,
 };
 use crate::{exec::outcome::Ending, host::executable::locate, text::file};
 
@@ -100,6 +101,10 @@ impl Runner for Pytest {
             Ending::Exited(5) => Some(NO_TEST),
             _ => None,
         }
+    }
+
+    fn warm_up(&self, invocation: &Invocation, remarks: Remarks<'_>) {
+        python_bytecode::compile_environment(invocation, remarks);
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {
