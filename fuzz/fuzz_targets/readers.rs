@@ -6,4 +6,5 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     programs::fuzz::test_file(data);
     programs::fuzz::reply(data);
     programs::fuzz::image(data);
+    programs::fuzz::junit_report(data);
 });

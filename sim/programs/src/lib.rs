@@ -75,7 +75,7 @@ pub use self::{
 /// The fuzz targets of the readers of users' input.
 #[doc(hidden)]
 pub mod fuzz {
-    pub use crate::cli::fuzz::{history, image, reply, test_file};
+    pub use crate::cli::fuzz::{history, image, junit_report, reply, test_file};
 }
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.

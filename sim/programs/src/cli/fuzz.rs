@@ -9,7 +9,7 @@ use harness::{low_level::text::one_line, specs::KvRequest};
 
 use crate::{
     config,
-    exec::schedule::Schedule,
+    exec::{runner::junit_xml::JunitFiles, schedule::Schedule},
     flaky::saved::Saved,
     history::{self, Options},
     image,
@@ -66,6 +66,14 @@ pub fn image(bytes: &[u8]) -> bool {
         assert_is_text(error);
     }
     results.iter().any(Result::is_ok)
+}
+
+/// Reads the bytes as a report in JUnit's XML. Returns whether it is one.
+pub fn junit_report(bytes: &[u8]) -> bool {
+    JunitFiles::default()
+        .read(bytes, &mut Vec::new())
+        .inspect_err(|error| assert_is_text(error))
+        .is_ok()
 }
 
 static PROTOCOLS: LazyLock<[Box<dyn Protocol<Workload = KeyValue>>; 3]> = LazyLock::new(|| {

@@ -87,3 +87,8 @@ fn mutated_replies_are_decoded_or_rejected() {
 fn mutated_images_are_read_or_get_an_error() {
     assert_survives("image", fuzz::image);
 }
+
+#[test]
+fn mutated_junit_reports_are_read_or_get_an_error() {
+    assert_survives("junit", fuzz::junit_report);
+}

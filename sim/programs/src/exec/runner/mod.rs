@@ -10,6 +10,7 @@
 mod cargo;
 mod cargo_image;
 mod cargo_target;
+mod failure_text;
 mod go;
 mod go_crash;
 mod go_image;
@@ -20,6 +21,7 @@ pub(crate) mod interface;
 mod libtest;
 mod nextest;
 mod nextest_options;
+pub(crate) mod junit_xml;
 mod node;
 pub(crate) mod plain;
 mod pytest;
