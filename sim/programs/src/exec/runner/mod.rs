@@ -10,7 +10,9 @@
 mod cargo;
 mod cargo_image;
 mod cargo_target;
+mod ctest;
 mod failure_text;
+mod flags;
 mod go;
 mod go_crash;
 mod go_image;
@@ -21,6 +23,7 @@ pub(crate) mod interface;
 mod libtest;
 mod nextest;
 mod nextest_options;
+mod junit_console;
 pub(crate) mod junit_xml;
 mod node;
 pub(crate) mod plain;

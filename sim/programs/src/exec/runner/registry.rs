@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use super::{
-    cargo, go,
+    cargo, ctest, go,
     interface::{Remarks, Runner, Unwrapped},
     nextest, node, pytest, unittest,
 };
