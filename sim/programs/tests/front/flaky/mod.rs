@@ -5,6 +5,9 @@ mod causes;
 mod compiled;
 mod node;
 mod outputs;
+mod ctest;
+mod junit;
+mod python;
 
 use serde_json::Value;
 
@@ -22,6 +25,13 @@ fn findings(report: &Value) -> Vec<String> {
     }
     lines.sort();
     lines
+}
+
+/// Returns the entry of a test in a report.
+#[track_caller]
+fn test_named<'a>(report: &'a Value, name: &str) -> &'a Value {
+    let mut tests = report["tests"].as_array().unwrap().iter();
+    tests.find(|test| test["name"] == name).unwrap_or_else(|| panic!("no {name} in {report:#}"))
 }
 
 /// Checks that each saved failure of a report repeats.

@@ -1,0 +1,78 @@
+//! JUnit's console launcher, and the reports of other commands in its XML.
+
+use std::{path::Path, process::Command};
+
+use super::{findings, test_named};
+use crate::{
+    front::command::{Directory, Output, can_run},
+    skip,
+};
+
+const LAUNCHER: &str = "/usr/share/java/junit-platform-console-standalone.jar";
+const JAVA_SUITE: &str = r#"import org.junit.jupiter.api.*;
+class ATest {
+    @Test void crashes() { Runtime.getRuntime().halt(3); }
+}
+class BTest {
+    @Test @DisplayName("<b>") void passes() { System.out.print("no end of line"); }
+    @Test @Disabled void skipped() {}
+    @RepeatedTest(2) void fails(RepetitionInfo info) { Assertions.assertEquals(1, info.getCurrentRepetition()); }
+}
+class CTest {
+    @BeforeAll static void setUp() { throw new IllegalStateException("no database"); }
+    @Test void waits() {}
+}
+"#;
+
+const REPORTER: &str = r#"mkdir -p reports
+if [ "$(od -An -N1 -tu1 /dev/urandom)" -lt 100 ]; then failure='<failure message="unlucky"/>'; fi
+echo "<testsuite><testcase classname='a' name='draws'>$failure</testcase></testsuite>" > reports/a.xml
+echo "<testsuite><testcase name='&lt;b>'/><testcase name='off'><skipped/></testcase></testsuite>" > reports/b.xml
+"#;
+
+#[test]
+fn flaky_results_come_from_junit_files() {
+    if !can_run(&["sh", "od"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("test.sh", REPORTER);
+    let run = |path: &str| {
+        directory.run(&format!("flaky --json --seeds 20 --results {path} -- sh test.sh"))
+    };
+
+    let report = run("reports").exits_with(1).json();
+    assert_eq!(findings(&report), ["a.draws: random"]);
+    assert_eq!(test_named(&report, "<b>")["verdict"], "passed");
+    assert_eq!(test_named(&report, "off")["verdict"], "skipped");
+
+    directory.write("old.xml", "<testsuite><testcase name='old'/></testsuite>");
+    run("old.xml").assert_error("has written no JUnit report to old.xml");
+}
+
+#[test]
+#[ignore = "needs JUnit; run by `cargo verify --all`"]
+fn runner_junit_console_reports_each_test() {
+    if !can_run(&["java", "javac"]) {
+        return;
+    }
+    if !Path::new(LAUNCHER).exists() {
+        return skip(&format!("{LAUNCHER} is missing"));
+    }
+    let directory = Directory::new();
+    directory.write("ATest.java", JAVA_SUITE);
+    let mut compiler = Command::new("javac");
+    compiler.args(["-cp", LAUNCHER, "-d", "out", "ATest.java"]).current_dir(directory.path(""));
+    Output::of(&mut compiler).exits_with(0);
+
+    let command = format!("java -jar {LAUNCHER} -cp out --scan-classpath --details tree");
+    let report =
+        directory.run(&format!("flaky --json --seeds 1 --causes order -- {command}")).json();
+    assert_eq!(
+        findings(&report),
+        ["ATest#crashes: broken", "BTest#fails(org.junit.jupiter.api.RepetitionInfo) #2: broken"]
+    );
+    assert_eq!(test_named(&report, "BTest#passes")["verdict"], "passed");
+    assert_eq!(test_named(&report, "BTest#skipped")["verdict"], "skipped");
+    assert!(report["errors"].to_string().contains("no database"), "{report:#}");
+}
