@@ -11,6 +11,9 @@ const BENCHMARK_CASES: [&str; 2] = ["ioredis", "postgresjs"];
 /// The scripts that have type annotations.
 const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/front/cpython");
 
+/// The plug-ins of test runners.
+const PLUG_INS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/exec/runner");
+
 /// The flags of mypy for scripts whose libraries are not installed.
 const LENIENT: &str = "--disallow-untyped-defs --ignore-missing-imports";
 
@@ -57,11 +60,14 @@ fn lint(linter: &str, list: &str, install: &str, check: &str) {
 fn python_scripts_pass_ruff_and_mypy() {
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/examples");
     let benchmark = format!("{examples}/../benchmark");
-    let arguments =
-        format!("--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}'");
+    let sample = format!("{examples}/../tests/front/flaky/pytest_sample");
+    let arguments = format!(
+        "--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}' '{PLUG_INS}' '{sample}'"
+    );
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
          && python/bin/mypy --strict '{TYPED}' && python/bin/mypy --strict '{benchmark}' \
+         && python/bin/mypy {LENIENT} '{PLUG_INS}'/*.py && python/bin/mypy {LENIENT} '{sample}' \
          && for example in '{examples}'/*/; do \
          [ \"$(basename \"$example\")\" = shell ] || python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );
