@@ -17,6 +17,8 @@ use crate::exec::runner::interface::Tests;
 const MIN_TESTS_FOR_BASELINE: usize = 8;
 /// A test whose threads all wait for this long has a timer. An fsync takes up to as much.
 const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
+/// By their order, a runner's threads may or may not wait for each other: at a test's start, at its result, and at its end.
+const WAITS_OF_RUNNER: u64 = 3;
 
 pub(super) struct TestProfile {
     pub(super) name: String,
@@ -208,9 +210,8 @@ fn baseline_of(tests: &[&TestRun]) -> Option<Activity> {
 }
 
 fn exceeds(activity: Activity, baseline: Activity) -> bool {
-    // The runner's own thread waits for a test's thread once or not at all, by their order.
     activity.threads > baseline.threads
-        || activity.waits > baseline.waits + 1
+        || activity.waits > baseline.waits + WAITS_OF_RUNNER
         || activity.random_draws > baseline.random_draws
         || activity.idle > baseline.idle + MIN_IDLE_TIME
 }

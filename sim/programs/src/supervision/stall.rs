@@ -86,7 +86,7 @@ impl Moments {
 pub(crate) enum DelayKind {
     /// One thread stalls until the timers of the others have fired.
     Late,
-    /// From some moment on, each thread stalls whenever it gets a turn.
+    /// From some moment on, all threads pause again and again.
     Slow,
 }
 

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use super::{
     cargo, ctest, go,
     interface::{Remarks, Runner, Unwrapped},
-    nextest, node, pytest, unittest,
+    junit_console, nextest, node, pytest, python_wrappers, unittest,
 };
 
 /// Takes the file name of a program and its arguments, and returns whether they start a runner.
@@ -15,9 +15,15 @@ type Wrapper = fn(&[String], Remarks<'_>) -> Result<Option<Unwrapped>, String>;
 /// Takes a project's directory, and returns the command that runs its tests, if its files imply this runner.
 type ProjectCommand = fn(&Path) -> Option<Vec<String>>;
 
-const WRAPPERS: &[Wrapper] = &[node::package::unwrap];
-const PROJECT_COMMANDS: &[ProjectCommand] =
-    &[cargo::project_command, go::project_command, node::package::project_command];
+const WRAPPERS: &[Wrapper] = &[node::package::unwrap, python_wrappers::unwrap];
+const PROJECT_COMMANDS: &[ProjectCommand] = &[
+    cargo::project_command,
+    go::project_command,
+    pytest::project_command,
+    node::package::project_command,
+    unittest::project_command,
+    ctest::project_command,
+];
 
 fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
     vec![
@@ -31,6 +37,8 @@ fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
         (node::jest::matches, Arc::new(node::jest::Jest)),
         (node::vitest::matches, Arc::new(node::vitest::Vitest)),
         (node::manager::matches, Arc::new(node::manager::Manager)),
+        (ctest::matches, Arc::new(ctest::Ctest)),
+        (junit_console::matches, Arc::new(junit_console::JunitConsole)),
     ]
 }
 

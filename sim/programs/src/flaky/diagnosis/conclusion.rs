@@ -12,7 +12,7 @@ use crate::{
     flaky::{
         plan::{Plan, Stalls},
         record::{Failure, Record},
-        report::{Cause, Finding},
+        report::{Cause, Finding, Period},
         watcher::{Abandoned, Watcher},
     },
     text::with_relative_paths,
@@ -107,13 +107,29 @@ fn explain(lab: &Lab<'_>, condition: Condition) -> Finding {
         finding.add_threads(record, &lab.plan);
     }
 
-    if let Some(margin_us) = finding.margin_us {
-        let stalls = finding.timeline.iter().filter(|period| period.is_stall);
-        let longest = stalls.max_by_key(|period| period.end_ns - period.start_ns);
+    if let Some(total_us) = finding.margin_us {
+        let stalls = Vec::from_iter(finding.timeline.iter().filter(|period| period.is_stall));
+        let longest = stalls.iter().max_by_key(|period| period.end_ns - period.start_ns);
         let thread = longest.map_or("a thread", |period| &period.thread);
-        finding.summary = format!("fails if {thread} is {} late", rounded(margin_us));
+
+        // The stalls of one pause overlap, and the test is late only by their union.
+        let margin_us = total_us.saturating_sub(overlap_ns(&stalls) / 1_000);
+        let subject = if margin_us < total_us { "the machine" } else { thread };
+        finding.summary = format!("fails if {subject} is {} late", rounded(margin_us));
+        finding.margin_us = Some(margin_us);
     }
     finding
+}
+
+/// Returns the sum of some periods, less their union. They must be in the order of their starts.
+fn overlap_ns(periods: &[&Period]) -> u64 {
+    let mut covered_until = 0;
+    let mut overlap = 0;
+    for period in periods {
+        overlap += period.end_ns.min(covered_until).saturating_sub(period.start_ns);
+        covered_until = covered_until.max(period.end_ns);
+    }
+    overlap
 }
 
 /// Formats a margin with the two digits to which it is known.

@@ -40,7 +40,8 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
         }
     }
 
-    // A runtime's scheduler may draw random numbers, and threads draw theirs in their order. The stronger influence is the cause.
+    // Threads draw random numbers in their order, and in Go each has a generator of its own. A race seldom depends on them, through
+    // a runtime's scheduler. So the order of threads is the cause only if its influence is much the stronger.
     let is_random = match needed[..] {
         [] => {
             return Ok(Condition::new(
@@ -50,8 +51,8 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
         }
         [stream] => stream == Stream::Entropy,
         _ => {
-            losses(lab, Stream::Entropy, COMPARING_DRAWS, COMPARING_DRAWS)
-                > losses(lab, Stream::Threads, COMPARING_DRAWS, COMPARING_DRAWS) * 2
+            losses(lab, Stream::Entropy, COMPARING_DRAWS, COMPARING_DRAWS) * 2
+                > losses(lab, Stream::Threads, COMPARING_DRAWS, COMPARING_DRAWS)
         }
     };
     Ok(if is_random {

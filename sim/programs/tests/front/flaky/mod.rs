@@ -3,10 +3,10 @@
 
 mod causes;
 mod compiled;
-mod node;
-mod outputs;
 mod ctest;
 mod junit;
+mod node;
+mod outputs;
 mod python;
 
 use serde_json::Value;

@@ -26,7 +26,11 @@ impl Kernel {
         let is_alone = self.threads.is_alone();
         let thread = self.threads.thread_id();
         let delays = self.threads.stalls.delays.as_mut()?;
-        if is_alone && delays.is_late() { None } else { delays.pass(thread, moment) }
+        if is_alone && delays.is_late() {
+            None
+        } else {
+            delays.pass(thread, moment, self.clock.now())
+        }
     }
 
     pub(super) fn begin_hold(&mut self, stall: Stall) {

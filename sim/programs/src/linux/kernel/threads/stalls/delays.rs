@@ -2,8 +2,9 @@
 //!
 //! A test that sleeps for its worker, or allows it a fixed time, fails if the worker is later than that. A *late* thread is held at one
 //! drawn moment, for as long as other threads have timers that fire within the limit. That is the worst case for that moment, so one
-//! run decides it, and bisection finds the margin afterwards. A *slow* machine instead delays each turn from a drawn moment on. It also
-//! reaches a lone thread that measures its own time.
+//! run decides it, and bisection finds the margin afterwards. A *slow* machine instead pauses from a drawn moment on, again and again, as a
+//! throttled container does. That also reaches a lone thread that measures its own time, and a runtime whose other threads would take
+//! over the timers of a late one.
 //!
 //! A hold may come too early: before the other thread has begun its sleep, or while the late one has a lock that the other needs for
 //! that, such as an interpreter's. So a hold without a timer ends at once, and some seeds end their first holds after a near timer,
@@ -18,7 +19,7 @@ use crate::{
 const RESERVE_DIVISOR: u64 = 20;
 /// A slow machine uses this fraction of the limit. The test's own duration adds to its delays, and counts toward the same timeouts.
 const SLOW_DIVISOR: u64 = 2;
-/// Each of its stalls has that total, halved up to this many times. At the default limit they last from 8 ms to 1 s.
+/// Each of its pauses has that total, halved up to this many times. At the default limit they last from 8 ms to 1 s.
 const MAX_SLOW_HALVINGS: u64 = 7;
 /// The number of holds that may end without effect, because no other thread has a timer. Each is an entry in the list of stalls.
 const MAX_IDLE_HOLDS: u64 = 64;
@@ -27,6 +28,8 @@ const MAX_SHORT_HOLDS: u64 = 3;
 /// A timer within this fraction of the limit is near. By default that covers the 5 ms after which CPython's lock changes hands, and
 /// all short holds fit in the reserve.
 const SHORT_DIVISOR: u64 = 250;
+/// The number of drawn stalls that a small test gets.
+const DRAWN_STALLS: u64 = 8;
 
 /// A kind of moment at which a thread can stall. Each is rarer than the next, and a likelier place for a real delay.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -64,6 +67,8 @@ pub(crate) struct Delays {
     length_us: u64,
     stalls_left: u64,
     short_holds_left: u64,
+    /// The uptime at which the latest pause of a slow machine ends, in nanoseconds.
+    paused_until: u64,
     /// The late thread, once it has been held.
     thread: Option<Id>,
     pub(crate) hold: Option<Hold>,
@@ -75,7 +80,7 @@ impl Delays {
         let mut choices = Choices::new(delay.seed);
         let Moments { starts, wake_ups, calls } = delay.moments;
         let (moment, count) = match choices.draw_below(8) {
-            _ if has_instructions => (Moment::Instruction, wake_ups),
+            _ if has_instructions => (Moment::Instruction, DRAWN_STALLS),
             0..3 if starts > 0 => (Moment::Start, starts),
             0..6 if wake_ups > 0 => (Moment::WakeUp, starts.saturating_add(wake_ups)),
             _ => (Moment::Call, calls),
@@ -104,6 +109,7 @@ impl Delays {
             length_us: length_us.max(1),
             stalls_left,
             short_holds_left,
+            paused_until: 0,
             thread: None,
             hold: None,
         }
@@ -114,7 +120,11 @@ impl Delays {
     }
 
     /// Counts a moment of a thread. Returns the length of its stall in microseconds, if it gets one. For a hold that is the greatest.
-    pub(crate) fn pass(&mut self, thread: Id, moment: Moment) -> Option<u64> {
+    pub(crate) fn pass(&mut self, thread: Id, moment: Moment, now: u64) -> Option<u64> {
+        if now < self.paused_until {
+            return Some((self.paused_until - now).div_ceil(1_000));
+        }
+
         let counts = match self.thread {
             Some(late) => late == thread,
             None => {
@@ -130,7 +140,10 @@ impl Delays {
         }
 
         self.stalls_left -= 1;
-        self.thread = self.is_late().then_some(thread);
+        match self.kind {
+            DelayKind::Late => self.thread = Some(thread),
+            DelayKind::Slow => self.paused_until = now + self.length_us * 1_000,
+        }
         Some(self.length_us)
     }
 
@@ -168,7 +181,9 @@ mod tests {
                 moments: Moments::UNKNOWN,
             };
             let mut delays = Delays::new(delay, false);
-            let total_us: u64 = (0..10_000).filter_map(|_| delays.pass(1, Moment::Start)).sum();
+            let total_us: u64 = (0..10_000)
+                .filter_map(|minute| delays.pass(1, Moment::Start, minute * 60_000_000_000))
+                .sum();
             assert_eq!(total_us, 1_024_000);
         }
     }
