@@ -35,8 +35,8 @@ pub(crate) struct Options {
     pub(crate) causes: BTreeSet<Cause>,
     /// The name of the wanted test, or a part of the names of several.
     pub(crate) test: Option<String>,
-    /// The real time for the experiments on all failures.
-    pub(crate) shrink_time: Duration,
+    /// The real time for the experiments on all failures. The default is [`DEFAULT_TIME`] if the search has a time limit.
+    pub(crate) shrink_time: Option<Duration>,
     /// The directory of saved failures. Without one, nothing is read or written.
     pub(crate) directory: Option<PathBuf>,
 }
@@ -62,13 +62,19 @@ impl Options {
             max_delay: DEFAULT_MAX_DELAY,
             causes: CAUSES.into(),
             test: None,
-            shrink_time: DEFAULT_TIME,
+            shrink_time: None,
             directory: None,
         }
     }
 
     pub(super) fn time_limit(&self) -> Option<Duration> {
         self.time.or(self.seeds.is_none().then_some(DEFAULT_TIME))
+    }
+
+    /// A search with only a number of seeds has no limit, so that its report does not depend on the machine's load.
+    pub(super) fn experiment_time(&self) -> Duration {
+        let default = if self.time_limit().is_some() { DEFAULT_TIME } else { Duration::MAX };
+        self.shrink_time.unwrap_or(default)
     }
 }
 

@@ -342,7 +342,7 @@ impl<'a> Run<'a> {
         let supervisor = &mut self.execution.supervisor;
         let after = supervisor.usage();
         if self.running.is_empty() {
-            supervisor.delay_threads(None);
+            supervisor.end_tests();
         }
 
         let test = &mut self.tests[index];

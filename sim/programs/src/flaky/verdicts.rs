@@ -88,7 +88,7 @@ impl Judge<'_> {
         let suspects = Vec::from_iter(tests.iter().copied().filter(is_suspect));
 
         // Each test gets an equal share of the time that is left, so one that is hard to explain cannot starve the others.
-        let deadline = deadline_after(self.options.shrink_time);
+        let deadline = deadline_after(self.options.experiment_time());
         let workers = self.options.jobs.min(suspects.len()).max(1);
         let begun = AtomicUsize::new(0);
         let examinations = parallel::map(&suspects, workers, |test| {

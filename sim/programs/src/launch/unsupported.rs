@@ -53,6 +53,8 @@ impl Supervisor {
 
     pub(crate) fn begin_test(&mut self, _: u64) {}
 
+    pub(crate) fn end_tests(&mut self) {}
+
     pub(crate) fn usage(&self) -> Usage {
         match *self {}
     }

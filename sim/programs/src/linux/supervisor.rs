@@ -211,6 +211,11 @@ impl Supervisor {
         self.kernel.begin_test(entropy);
     }
 
+    /// Notes that no test runs any more.
+    pub(crate) fn end_tests(&mut self) {
+        self.kernel.end_tests();
+    }
+
     pub(crate) fn usage(&self) -> Usage {
         self.kernel.usage()
     }

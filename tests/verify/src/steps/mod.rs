@@ -200,6 +200,8 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .part_of(&["unmodified"]),
         step("runners", &["programs"], "--ignored runners:: java_race_")
             .evidence(Evidence::PassedTests(4)),
+        step("flaky", &["programs"], "--ignored ::runner_ ::sample_of_cargo_ --skip runners::")
+            .evidence(Evidence::PassedTests(10)),
         step("api", &["compatibility"], "--ignored --nocapture api::")
             .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
             .part_of(&["semver"]),
@@ -297,6 +299,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
         ignored("cpython", "programs", "cpython::"),
         ignored("suites", "programs", "suites::"),
+        ignored("flaky-samples", "programs", "::sample_of_ --skip sample_of_cargo_"),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),

@@ -41,7 +41,7 @@ pub(in crate::cli) struct Flaky {
     /// Make this many runs at once [default: the number of cores].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_024))]
     pub(super) jobs: Option<u64>,
-    /// Spend at most this much real time on the causes of all failures [default: 2m].
+    /// Spend at most this much real time on the causes of all failures [default: 2m, or no limit with only --seeds].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) shrink_time: Option<Duration>,
     /// Take a test for hung after this much simulated time [default: 5m, or 1h for a command that counts as one test].
@@ -131,7 +131,7 @@ impl Flaky {
                 self.causes.iter().copied().collect()
             },
             test: self.test.clone(),
-            shrink_time: self.shrink_time.unwrap_or(defaults.shrink_time),
+            shrink_time: self.shrink_time,
             directory: Some(self.directory.clone()),
             ..defaults
         }

@@ -36,6 +36,7 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
 
     let mut lab = match first_failing_run(case) {
         Ok(Some((plan, record))) => Lab::new(case, plan, record),
+        Err(Abandoned::Cancelled) if is_stepped => return unconfirmed(),
         _ if is_stepped => return Diagnosis::Dismissed(None),
         Err(Abandoned::Cancelled) => return unexplained(out_of_time, false),
         Ok(None) | Err(Abandoned::Error(_)) => {
@@ -46,7 +47,7 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
         }
     };
     if is_stepped && !clock::confirm(&mut lab) {
-        return Diagnosis::Dismissed(None);
+        return if lab.is_cut_short() { unconfirmed() } else { Diagnosis::Dismissed(None) };
     }
 
     let condition = match find_condition(&mut lab) {
@@ -59,6 +60,10 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
     let is_proven = !lab.is_cut_short() || matches!(lab.plan.stalls, Stalls::Listed(_));
     let condition = if is_proven { condition } else { Condition::new(Cause::Unknown, out_of_time) };
     Diagnosis::Found(Box::new(explain(&lab, condition)), Box::new(lab.plan))
+}
+
+fn unconfirmed() -> Diagnosis {
+    Diagnosis::Dismissed(Some("may depend on the clock, but no time was left to confirm that; search it alone with --test".into()))
 }
 
 /// Repeats the failure. The test alone is the cheapest try, and usually suffices.

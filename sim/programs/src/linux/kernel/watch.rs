@@ -14,6 +14,7 @@ const MAX_SPANS: usize = 4_000;
 
 #[derive(Default)]
 pub(crate) struct Watch {
+    pub(crate) is_in_test: bool,
     /// The uptimes that reads of the wall clock have shown, in nanoseconds.
     wall_reads: BTreeSet<u64>,
     /// Only a traced run has any.

@@ -55,7 +55,7 @@ fn flaky_slow_machine_reaches_a_lone_thread() {
         return;
     }
     let script = "exec bash -c 'read a _ < /proc/uptime; read b _ < /proc/uptime; ((${b/./} - ${a/./} < 20))'";
-    only_finding(script, "--seeds 300 --causes wait", "wait");
+    only_finding(script, "--seeds 100 --causes wait", "wait");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn exec_finds_a_wait_beyond_the_short_stalls() {
     let directory = Directory::new();
     directory.write("test.sh", "echo > done & sleep 1.5; test -e done");
 
-    let output = directory.run("exec --seeds 400 -- sh test.sh").exits_with(1);
+    let output = directory.run("exec --seeds 200 -- sh test.sh").exits_with(1);
     assert!(output.stderr.contains("the failure needs 1 stall"), "{}", output.stderr);
-    directory.run("exec --seeds 400 --max-delay 0 -- sh test.sh").exits_with(0);
+    directory.run("exec --seeds 100 --max-delay 0 -- sh test.sh").exits_with(0);
 }

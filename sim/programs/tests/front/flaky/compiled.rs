@@ -186,7 +186,7 @@ fn sample_of_cargo_has_each_cause() {
 }
 
 #[test]
-#[ignore = "searches 200 tests twice; run by `cargo verify --all`"]
+#[ignore = "searches 200 tests twice; run by `cargo verify --long`"]
 fn sample_of_go_has_each_cause() {
     if !can_run(&["go"]) {
         return;

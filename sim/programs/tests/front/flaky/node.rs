@@ -156,9 +156,9 @@ fn runner_vitest_reports_each_test() {
 }
 
 #[test]
-#[ignore = "searches 200 tests twice; run by `cargo verify --all`"]
-fn sample_node_suite_has_one_flaky_test_of_each_cause() {
-    const SEARCH: &str = "flaky --json --seeds 100 --date 2027-01-05 --shrink-time 10m";
+#[ignore = "searches 200 tests twice; run by `cargo verify --long`"]
+fn sample_of_node_has_each_cause() {
+    const SEARCH: &str = "flaky --json --seeds 100 --date 2027-01-05";
 
     if !can_run(&["node", "echo"]) {
         return;

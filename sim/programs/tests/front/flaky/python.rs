@@ -107,7 +107,7 @@ fn runner_pytest_reports_each_test() {
     directory.write("test_b.py", "import missing");
     let run = |flags: &str| directory.run(&format!("flaky {flags} -- {PYTHON} -m pytest -x"));
 
-    let report = run("--json --seeds 2 --causes order --shrink-time 10m").exits_with(1).json();
+    let report = run("--json --seeds 2 --causes order").exits_with(1).json();
     assert_eq!(
         findings(&report),
         ["test_a.py::test_fails: broken", "test_a.py::test_victim: order"]
@@ -164,7 +164,7 @@ fn flaky_unittest_reports_each_test() {
     directory.write("test_b.py", "import missing");
     let run = |flags: &str| {
         directory
-            .run(&format!("flaky --json --seeds 4 --causes order --shrink-time 10m -- {PYTHON} -m unittest {flags}"))
+            .run(&format!("flaky --json --seeds 4 --causes order -- {PYTHON} -m unittest {flags}"))
     };
 
     let report = run("--failfast").exits_with(1).json();
@@ -226,7 +226,7 @@ fn flaky_compiles_an_environment_whose_pytest_has_never_run() {
 }
 
 #[test]
-#[ignore = "searches 200 tests twice; run by `cargo verify --all`"]
+#[ignore = "searches 200 tests twice; run by `cargo verify --long`"]
 fn sample_of_pytest_has_each_cause() {
     if !has_pytest() {
         return;
@@ -236,7 +236,7 @@ fn sample_of_pytest_has_each_cause() {
         directory.write(name, text);
     }
     let search = format!(
-        "flaky --json --date 2030-05-15 --seeds 100 --shrink-time 10m -- {PYTHON} -m pytest"
+        "flaky --json --date 2030-05-15 --seeds 100 -- {PYTHON} -m pytest"
     );
 
     let report = directory.run(&search).exits_with(1).json();

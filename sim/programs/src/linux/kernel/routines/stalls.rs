@@ -17,6 +17,7 @@ use crate::{
                 odds::{Draw, Pass, max_stall_ns},
                 passes::{EndedCall, Passes},
             },
+            watch::Watch,
         },
         platform::DebugRegisters,
     },
@@ -318,12 +319,19 @@ impl Kernel {
         let is_server = !self.recorder.is_command() && kind != PointKind::Dispatch;
         let has_effect = is_server || self.threads.has_rival_by(now + max_stall_ns(kind));
 
+        // Each test renews the dispatches, and its runner would otherwise use up all their passes, at ten times the cost of the test.
+        let is_idle = |watch: &Watch| !watch.is_in_test || self.threads.is_alone();
+        let is_wasted = kind == PointKind::Dispatch && self.watch.as_ref().is_some_and(is_idle);
+
         let (thread, process, stalls) = self.threads.with_stalls();
         let odds = &mut stalls.odds;
         let mut breakpoints = process.breakpoints.borrow_mut();
         let breakpoint = breakpoints.drawn_at(address)?;
         breakpoint.passes += 1;
         odds.count_passes(1);
+        if is_wasted {
+            breakpoint.spend();
+        }
 
         let passes = &mut thread.position.passes;
         let counted =

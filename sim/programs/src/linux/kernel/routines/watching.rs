@@ -37,6 +37,13 @@ impl Kernel {
         self.entropy.reseed(entropy);
         self.threads.stalls.odds.begin_epoch();
         self.threads.expire_times();
+        self.watch.as_mut().expect("the run is watched").is_in_test = true;
+    }
+
+    /// Notes that no test runs any more. A late thread goes on.
+    pub(crate) fn end_tests(&mut self) {
+        self.delay_threads(None);
+        self.watch.as_mut().expect("the run is watched").is_in_test = false;
     }
 
     pub(crate) fn usage(&self) -> Usage {

@@ -87,6 +87,11 @@ impl Breakpoint {
         self.limit = self.limit.max(MIN_LIMIT_AFTER_STALL);
     }
 
+    /// Makes its latest pass its last.
+    pub(crate) fn spend(&mut self) {
+        self.limit = self.passes;
+    }
+
     /// Keeps it beyond the pass that is about to be counted.
     pub(crate) fn keep(&mut self) {
         self.limit = self.limit.max(self.passes + 2);
