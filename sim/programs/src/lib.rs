@@ -38,7 +38,8 @@
 //! | Test an application's own operations and properties | [`operations::OwnOperations`], [`Check`], [`Action`] |
 //! | Test a tool without a server | [`protocol::ToolBuilder`] |
 //! | Set seeds, faults and limits | The [`Sim`](harness::Sim) that [`cluster`] returns |
-//! | Run one command, such as a flaky test, repeatably | [`exec`] |
+//! | Find the flaky tests of a suite | [`flaky`] |
+//! | Run one command repeatably | [`exec`] |
 //! | Describe the test in TOML, without Rust | The command `orrery-sim`, which this crate builds |
 //!
 //! The manual is `docs/testing/programs.md`.

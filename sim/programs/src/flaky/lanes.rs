@@ -2,7 +2,10 @@
 //!
 //! A plan depends only on its lane, its number in that, and the search's seed. So it is the same with any number of jobs or shards.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use harness::{Date, Random};
 
@@ -13,7 +16,7 @@ use super::{
     record::{Activity, Outcome},
     report::Cause,
     subject::Subject,
-    survey::{ClockProfile, Survey, TestProfile},
+    survey::{ClockProfile, MAX_SHARED_COST, Survey, TestProfile},
 };
 use crate::{
     exec::runner::interface::{Order, Selection, Tests},
@@ -129,15 +132,21 @@ impl Source<'_> {
         let is_fatal = |test: &TestProfile| matches!(&test.outcome, Some(Outcome::Failed(failure)) if failure.is_fatal);
         let has_run = |test: &&TestProfile| !matches!(test.outcome, None | Some(Outcome::Skipped));
         let ran = Vec::from_iter(survey.profiles.iter().filter(has_run));
-        let (fatal, healthy): (Vec<_>, Vec<_>) =
-            ran.iter().copied().partition(|test| is_fatal(test));
+        let healthy = Vec::from_iter(ran.iter().copied().filter(|test| !is_fatal(test)));
 
-        let all_cost = healthy.iter().map(|test| test.cost).sum();
-        let all = if abilities.selects && !fatal.is_empty() {
-            let is_kept = |name: &&String| fatal.iter().all(|test| test.name != **name);
-            Tests::Only(survey.names.iter().filter(is_kept).cloned().collect())
-        } else {
+        // A run of all tests leaves out those that would end it, and those that would take most of its time.
+        let is_left_out = |test: &&TestProfile| {
+            abilities.selects && (is_fatal(test) || test.cost > MAX_SHARED_COST)
+        };
+        let (left_out, shared): (Vec<_>, Vec<_>) = ran.iter().copied().partition(is_left_out);
+        let left_out = BTreeSet::from_iter(left_out.iter().map(|test| &test.name));
+        let all_cost = shared.iter().map(|test| test.cost).sum();
+        let all = if left_out.is_empty() {
             Tests::All
+        } else {
+            Tests::Only(
+                survey.names.iter().filter(|name| !left_out.contains(name)).cloned().collect(),
+            )
         };
 
         let mut lanes = Vec::new();
@@ -217,7 +226,7 @@ impl Source<'_> {
                     if is_shuffled { shuffled } else { Order::Given },
                     true,
                 ));
-                if number % 4 == 0 { plan } else { plan.with_stalls(Stalls::Drawn) }
+                if number.is_multiple_of(4) { plan } else { plan.with_stalls(Stalls::Drawn) }
             }
             Kind::Clock => {
                 let profile = self.survey.clock.as_ref().expect("the lane has a profile");
@@ -265,7 +274,7 @@ impl Source<'_> {
         // A zone of the user's has its own changes, and its midnight is not ours.
         let has_summer_time = !self.subject.program.invocation.variables.contains_key("TZ");
         let boundaries = 1 + u64::from(has_summer_time);
-        let (boundary, zone) = if number % boundaries == 0 {
+        let (boundary, zone) = if number.is_multiple_of(boundaries) {
             (calendar::end_of_long_month(self.date), None)
         } else {
             (calendar::start_of_summer_time(self.date), Some(ZONE.into()))

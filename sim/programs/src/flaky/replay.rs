@@ -29,7 +29,8 @@ pub(crate) enum Replayed {
 
 pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String> {
     let saved = Saved::read(path)?;
-    let (_suite, subjects) = prepare(&saved.target, path.parent(), remarks)?;
+    let (_suite, subjects) = prepare(&saved.target, path.parent(), remarks)
+        .map_err(|error| format!("{error}; a replay must start in the directory of its search"))?;
     let subject = subjects
         .iter()
         .find(|subject| subject.program.label == saved.program)
@@ -62,7 +63,8 @@ pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String
             }
         }
         Some(Outcome::Skipped) | None => {
-            let cause = record.errors.first().unwrap_or(&record.output);
+            let error = record.errors.first().and_then(|error| error.lines().next());
+            let cause = error.unwrap_or("it may have been renamed, deleted or skipped");
             return Err(format!(
                 "the test `{}` has not run: {}",
                 excerpt(name.as_bytes()),

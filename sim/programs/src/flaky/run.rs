@@ -76,6 +76,18 @@ fn cut(mut text: String, limit: usize) -> String {
     text
 }
 
+/// Describes the ending of a run as the failure of the test that was running.
+fn describe_ending(ending: &Ending) -> String {
+    match ending {
+        Ending::TimedOut(limit) => {
+            format!(
+                "it has not ended within {limit:?} of simulated time; if it needs longer, raise --timeout"
+            )
+        }
+        _ => ending.to_string().replacen("the command", "its program", 1),
+    }
+}
+
 impl<'a> Run<'a> {
     pub(super) fn new(
         subject: &'a Subject,
@@ -389,13 +401,7 @@ impl<'a> Run<'a> {
         let is_blamed = !single.is_empty() && (is_stuck || single.len() == 1);
         let output = self.output_text();
         if is_blamed {
-            let message = cut(
-                format!(
-                    "{}\n{output}",
-                    ending.to_string().replacen("the command", "its program", 1)
-                ),
-                MAX_MESSAGE_BYTES,
-            );
+            let message = cut(format!("{}\n{output}", describe_ending(ending)), MAX_MESSAGE_BYTES);
             for index in single {
                 let failure = Failure { message: message.clone(), place: None, is_fatal: true };
                 self.tests[index].outcome = Some(Outcome::Failed(failure));
@@ -424,12 +430,18 @@ impl<'a> Run<'a> {
         if let Some(error) = self.errors.iter().find(is_new) {
             return failed(error.clone());
         }
+
+        // A failed test often leaves a thread or a server behind, which then keeps the runner from ending.
+        let has_failed_test = self.tests.iter().any(|test| test.failure().is_some());
+        let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
+        if is_stuck && has_failed_test {
+            return None;
+        }
         if !matches!(ending, Ending::Exited(_)) || has_running_tests {
             return failed(format!("{ending}\n{output}"));
         }
 
-        let has_explanation =
-            !self.errors.is_empty() || self.tests.iter().any(|test| test.failure().is_some());
+        let has_explanation = has_failed_test || !self.errors.is_empty();
         if ending.is_success() || has_explanation {
             return Some(Outcome::Passed);
         }

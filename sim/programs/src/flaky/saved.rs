@@ -129,10 +129,19 @@ impl Saved {
 
         // Names may differ only in what the stem leaves out.
         let hash = derive(derive(0, self.program.as_deref().unwrap_or(name)), &self.test) as u32;
-        let path = directory.join(format!("{stem}-{}-{hash:08x}.toml", self.cause));
+        let path_of = |cause: Cause| directory.join(format!("{stem}-{cause}-{hash:08x}.toml"));
+        let path = path_of(self.cause);
 
         fs::create_dir_all(directory)?;
         fs::write(&path, toml::to_string(self).map_err(io::Error::other)?)?;
+
+        // The same failure may have been saved before its cause was known.
+        let unexplained = path_of(Cause::Unknown);
+        if self.cause != Cause::Unknown
+            && Self::read(&unexplained).is_ok_and(|old| old.identity == self.identity)
+        {
+            fs::remove_file(unexplained)?;
+        }
         Ok(path)
     }
 }

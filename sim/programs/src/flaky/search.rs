@@ -4,22 +4,22 @@ use std::{
     collections::BTreeSet,
     path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-use harness::{Date, interrupt};
+use harness::{Date, interrupt, low_level::text::count};
 
 use super::{
     lanes::{self, Source},
     options::{Meter, Options, Phase},
-    plan::Plan,
+    plan::{Plan, derive},
     queue::Queue,
     record::{WHOLE, identity_of},
-    report::{Cause, Report},
+    report::{Cause, Report, TestReport, Verdict},
     saved::Saved,
     subject::{self, Subject},
     survey::{self, Survey},
-    tally::Tally,
+    tally::{Tally, TestTally},
     verdicts::{Judge, Member},
     watcher::{Abandoned, Watcher},
 };
@@ -31,13 +31,16 @@ use crate::{
         target::Target,
     },
     supervision::stall::MAX_DELAY,
-    text::{excerpt, unknown},
+    text::{excerpt, file_name, unknown},
 };
 
 /// An error that lists the names of all tests may have this many.
 const MAX_LISTED_NAMES: usize = 10;
 /// The lines of its output that the error of a command without tests quotes.
 const MAX_QUOTED_LINES: usize = 15;
+
+/// A test must fail this many runs to count as broken. One that fails half of its runs does so once in 256 searches.
+const MIN_RUNS_OF_BROKEN: u64 = 8;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -82,6 +85,28 @@ pub(crate) fn search(
     }
     report.is_interrupted = interrupt::received().is_some();
     Ok(report)
+}
+
+/// A pass of the first run alone says nothing about flakiness, so it must not look like a verdict.
+fn note_undisturbed(report: &mut Report, has_no_other_run: bool) {
+    let is_undisturbed = |test: &&mut TestReport| {
+        test.verdict == Verdict::Passed && (test.rate.runs == 1 || has_no_other_run)
+    };
+    let undisturbed = Vec::from_iter(report.tests.iter_mut().filter(is_undisturbed));
+    if undisturbed.is_empty() {
+        return;
+    }
+
+    let tests = count(undisturbed.len(), "test");
+    report.not_checked.insert(
+        0,
+        format!(
+            "{tests} had no run with a disturbance; raise --time or --seeds, or name fewer tests"
+        ),
+    );
+    for test in undisturbed.into_iter().filter(|_| has_no_other_run) {
+        test.verdict = Verdict::NotRun;
+    }
 }
 
 struct Search<'a> {
@@ -217,7 +242,9 @@ impl Search<'_> {
         let mut message = NO_TEST.to_owned();
         if let Some((_, record)) = members.iter().flat_map(|member| &member.survey.runs).next() {
             let lines = Vec::from_iter(record.errors.first().unwrap_or(&record.output).lines());
-            message += &format!("; {}", record.ending);
+            if record.errors.is_empty() {
+                message += &format!("; {}", record.ending);
+            }
             for line in &lines[lines.len().saturating_sub(MAX_QUOTED_LINES)..] {
                 message += &format!("\n  {}", excerpt(line.as_bytes()));
             }
@@ -240,20 +267,17 @@ impl Search<'_> {
         report.errors.dedup();
 
         self.meter.update(|progress| progress.phase = Phase::Search);
-        let saved = Vec::from_iter(
-            saved.iter().filter_map(|(_, saved)| Some((self.member_of(saved, members)?, saved))),
-        );
-        parallel::map(&saved, self.options.jobs, |(index, saved)| {
-            self.run_plan(
-                *index,
-                &members[*index],
-                0,
-                members[*index].without_missing_tests(&saved.plan),
-                None,
-                &tally,
-            );
-        });
+        let surveyed = lock(&tally).runs;
+        let saved = self.replay_saved(saved, members, &tally);
         self.disturb(members, &tally);
+        let is_undisturbed = lock(&tally).runs == surveyed;
+        parallel::map(
+            &Vec::from_iter(members.iter().enumerate()),
+            self.options.jobs,
+            |(index, member)| {
+                self.retry_failing(*index, member, &tally);
+            },
+        );
 
         let tally = tally.into_inner().unwrap_or_else(PoisonError::into_inner);
         report.runs = tally.runs;
@@ -271,6 +295,75 @@ impl Search<'_> {
             saved: &saved,
         };
         judge.complete(report);
+        note_undisturbed(report, is_undisturbed);
+    }
+
+    /// Runs the saved failures of these tests, and returns them with the positions of their programs.
+    fn replay_saved<'s>(
+        &self,
+        saved: &'s [(PathBuf, Saved)],
+        members: &[Member],
+        tally: &Mutex<Tally>,
+    ) -> Vec<(usize, &'s Saved)> {
+        let mut own = Vec::new();
+        for (path, saved) in saved {
+            match self.member_of(saved, members) {
+                Some(index) => own.push((index, saved)),
+                None if self.options.test.is_none()
+                    && saved.target.command == self.target.command =>
+                {
+                    lock(tally).note_gap(format!(
+                        "{}, whose test no longer exists; delete it",
+                        file_name(path)
+                    ));
+                }
+                None => {}
+            }
+        }
+
+        parallel::map(&own, self.options.jobs, |(index, saved)| {
+            let member = &members[*index];
+            self.run_plan(
+                *index,
+                member,
+                0,
+                member.without_missing_tests(&saved.plan),
+                None,
+                tally,
+            );
+        });
+        own
+    }
+
+    /// Gives the tests that have only failed some further runs. One that hangs is costly, so its lanes have had few.
+    fn retry_failing(&self, index: usize, member: &Member, tally: &Mutex<Tally>) {
+        let deadline = deadline_after(self.options.experiment_time() / 2);
+        for round in 0..MIN_RUNS_OF_BROKEN {
+            let is_doubtful = |name: &&String| {
+                let failures = lock(tally)
+                    .test(index, name)
+                    .filter(|test| test.passes == 0)
+                    .map(TestTally::failures);
+                failures.is_some_and(|count| (1..MIN_RUNS_OF_BROKEN).contains(&count))
+            };
+            let whole = [WHOLE.to_owned()];
+            let has_doubtful_whole = whole.iter().any(|name| is_doubtful(&name));
+            let doubtful =
+                Vec::from_iter(member.survey.reported.iter().filter(is_doubtful).cloned());
+            if doubtful.is_empty() && !has_doubtful_whole {
+                return;
+            }
+
+            let is_selected = member.subject.abilities.selects && !has_doubtful_whole;
+            let plan = Plan::baseline(self.date).with_tests(if is_selected {
+                Tests::Only(doubtful)
+            } else {
+                Tests::All
+            });
+            let plan =
+                plan.all_redrawn(derive(self.options.seed, &format!("retry {round}")), self.date);
+            self.run_plan(index, member, u64::MAX, plan, Some(deadline), tally);
+        }
     }
 
     /// Returns the position of the program that has the test of a saved failure, if that is wanted.
@@ -329,9 +422,10 @@ impl Search<'_> {
         let lanes = lanes::all(&sources, &|index, name| members[index].is_wanted(name));
         let queue = Mutex::new(Queue::new(&lanes, options));
 
-        let deadline = options
-            .time_limit()
-            .map(|limit| deadline_after(limit.saturating_sub(self.started.elapsed())));
+        // A long first run must not leave the search without any time.
+        let time_left =
+            |limit: Duration| limit.saturating_sub(self.started.elapsed()).max(limit / 2);
+        let deadline = options.time_limit().map(time_left).map(deadline_after);
         let has_time = || {
             deadline.is_none_or(|deadline| Instant::now() < deadline)
                 && interrupt::received().is_none()

@@ -19,6 +19,8 @@ const MIN_TESTS_FOR_BASELINE: usize = 8;
 const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
 /// By their order, a runner's threads may or may not wait for each other: at a test's start, at its result, and at its end.
 const WAITS_OF_RUNNER: u64 = 3;
+/// A test with more system calls, which take seconds, shares no run with the entire suite. The others would get too few runs.
+pub(super) const MAX_SHARED_COST: u64 = 100_000;
 
 pub(super) struct TestProfile {
     pub(super) name: String,
@@ -171,8 +173,11 @@ impl Survey {
         // A runner may read the clock for each test, to report its duration.
         let counts = ran.iter().map(|test| test.wall_reads.len());
         let of_runner = counts.min().filter(|_| ran.len() >= MIN_TESTS_FOR_BASELINE).unwrap_or(0);
-        let readers =
-            ran.iter().filter(|test| test.wall_reads.len() > of_runner && is_wanted(&test.name));
+        let readers = ran.iter().filter(|test| {
+            test.wall_reads.len() > of_runner
+                && test.activity.cost <= MAX_SHARED_COST
+                && is_wanted(&test.name)
+        });
         let readers = Vec::from_iter(readers.map(|test| test.name.clone()));
 
         // Without a reader among the tests, the boundaries still reach the code that runs before them.

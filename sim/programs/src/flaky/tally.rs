@@ -68,6 +68,14 @@ impl TestTally {
         self.passing.values().next().map(|example| &*example.plan)
     }
 
+    pub(super) fn failures(&self) -> u64 {
+        self.symptoms
+            .iter()
+            .flat_map(|symptom| symptom.sightings.values())
+            .map(|sighting| sighting.count)
+            .sum()
+    }
+
     pub(super) fn is_suspect(&self) -> bool {
         self.passes > 0 && !self.symptoms.is_empty()
     }

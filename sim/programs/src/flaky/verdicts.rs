@@ -206,7 +206,7 @@ impl Judge<'_> {
         let mut sightings = tally.symptoms.iter().flat_map(|symptom| symptom.sightings.values());
         let failures = match &examination {
             Some(examination) => examination.failures,
-            None => sightings.clone().map(|sighting| sighting.count).sum(),
+            None => tally.failures(),
         };
         report.rate = Rate { failures, runs: tally.passes + failures };
         report.verdict = match (tally.passes, failures) {
@@ -243,13 +243,20 @@ impl Judge<'_> {
         not_checked: &mut Vec<String>,
     ) -> Finding {
         let Some(directory) = &self.options.directory else { return finding };
+
+        // A short search must not replace the rate of a longer one, with which a fix is compared.
+        let is_own =
+            |(member, saved): &&(usize, &Saved)| *member == test.member && saved.test == test.name;
+        let saved_rates = self.saved.iter().filter(is_own).map(|(_, saved)| saved.rate);
+        let rate =
+            saved_rates.chain([report.rate]).max_by_key(|rate| rate.runs).unwrap_or(report.rate);
         let description = Description {
             program: self.members[test.member].subject.program.label.as_deref(),
             test: test.name,
             cause: finding.cause,
             summary: &finding.summary,
             identity,
-            rate: report.rate,
+            rate,
         };
 
         match Saved::new(&description, self.target, plan).write(directory, &report.name) {

@@ -29,9 +29,14 @@ pub(super) fn line(text: &str) -> String {
     excerpt(text.replace(TIED, " ").as_bytes())
 }
 
-/// Returns the first line of a message that is not blank.
+/// Returns the first line of a message that is not blank. One that ends with a colon only introduces the next, so it gets that too.
 pub(super) fn first_line(message: &str) -> String {
-    line(message.trim_start().lines().next().unwrap_or_default())
+    let mut lines = message.lines().map(str::trim).filter(|text| !text.is_empty());
+    let first = lines.next().unwrap_or_default();
+    match lines.next().filter(|_| first.ends_with(':')) {
+        Some(second) => line(&format!("{first} {second}")),
+        None => line(first),
+    }
 }
 
 /// Returns the lines of a text, with their indentation.
@@ -41,9 +46,13 @@ pub(super) fn lines(text: &str) -> Vec<String> {
 }
 
 pub(super) fn heading(report: &Report) -> String {
+    // In a very small suite, every test counts as one with threads.
     let focused = report.tests.iter().filter(|test| test.is_focused).count();
+    let share = (focused < report.tests.len())
+        .then(|| format!(", {focused} of them with threads, timers or randomness"));
+    let share = share.unwrap_or_default();
     format!(
-        "{}: {}, {focused} of them with threads, timers or randomness; {} in {:.1} s, dated {}",
+        "{}: {}{share}; {} in {:.1} s, dated {}",
         line(&report.runner),
         count(report.tests.len(), "test"),
         count(report.runs, "run"),
@@ -134,14 +143,17 @@ pub(super) fn totals(review: &Review) -> String {
         let is_shown = total > 0 || matches!(status, Status::New | Status::Passed);
         is_shown.then(|| format!("{total} {}", status.label()))
     });
-    Vec::from_iter(totals).join(", ")
+    let errors = Some(review.report.errors.len()).filter(|errors| *errors > 0);
+    Vec::from_iter(totals.chain(errors.map(|errors| count(errors, "error")))).join(", ")
 }
 
 /// Returns the reason why the search is incomplete or has no verdict.
 pub(super) fn obstacle(review: &Review) -> Option<String> {
     let signal = review.signal.map_or_else(|| "a signal".into(), |signal| signal.to_string());
     match review.conclusion() {
-        Conclusion::NoVerdict => Some("NO VERDICT, because no test has passed a run".into()),
+        Conclusion::NoVerdict => {
+            Some("NO VERDICT, because no test has passed a disturbed run".into())
+        }
         Conclusion::Interrupted => Some(format!("INTERRUPTED by {signal}, so there is no verdict")),
         Conclusion::Failed if review.report.is_interrupted => {
             Some(format!("INTERRUPTED by {signal} after a failure"))

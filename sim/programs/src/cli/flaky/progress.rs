@@ -66,11 +66,11 @@ fn describe(Progress { phase, runs, results, suspects, explained }: Progress) ->
     match phase {
         // The build prints its own progress.
         Phase::Build => None,
-        Phase::Survey => Some(format!("running each test once: {}", count(results, "result"))),
+        Phase::Survey => Some(format!("running each test once: {}", count(results, "test result"))),
         Phase::Search => Some(format!(
             "{}, {}, {suspects} flaky so far",
             count(runs, "run"),
-            count(results, "result")
+            count(results, "test result")
         )),
         Phase::Experiments => {
             Some(format!("finding the causes: {explained} of {} done", count(suspects, "test")))

@@ -32,7 +32,7 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
         let finding = Finding { is_done, ..Finding::of_failure(Cause::Unknown, summary, failure) };
         Diagnosis::Found(Box::new(finding), Box::new(case.failing.clone()))
     };
-    let out_of_time = "no time was left to find the cause; search it alone with --test";
+    let out_of_time = "no time was left; raise --shrink-time, or search it alone with --test";
 
     let mut lab = match first_failing_run(case) {
         Ok(Some((plan, record))) => Lab::new(case, plan, record),
@@ -120,8 +120,15 @@ fn explain(lab: &Lab<'_>, condition: Condition) -> Finding {
         // The stalls of one pause overlap, and the test is late only by their union.
         let margin_us = total_us.saturating_sub(overlap_ns(&stalls) / 1_000);
         let subject = if margin_us < total_us { "the machine" } else { thread };
-        finding.summary = format!("fails if {subject} is {} late", rounded(margin_us));
+        let bound = if finding.is_done { "" } else { ", or less" };
+        finding.summary = format!("fails if {subject} is {} late{bound}", rounded(margin_us));
         finding.margin_us = Some(margin_us);
+
+        // Short stalls may only lead up to the long one, which a short screen must show first.
+        let longest = longest.map(|period| length((period.end_ns - period.start_ns) / 1_000));
+        let text = with_relative_paths(&format!("stalls for {}", longest.unwrap_or_default()));
+        let position = finding.details.iter().position(|line| line.contains(&text));
+        finding.details.rotate_left(position.unwrap_or(0));
     }
     finding
 }

@@ -131,7 +131,9 @@ fn flaky_replays_a_saved_failure_first_and_notes_its_fix() {
     assert_eq!(second["tests"][0]["saved_rate"], first["tests"][0]["rate"]);
 
     directory.write("test.sh", "echo > done & wait; test -e done");
-    directory.run(without_search).exits_with(0);
+    let third = directory.run(without_search).exits_with(0).json();
+    assert_eq!(third["tests"][0]["saved_rate"], first["tests"][0]["rate"]);
+
     let file = first["tests"][0]["findings"][0]["file"].as_str().unwrap();
     directory.run(&format!("flaky --replay {file}")).exits_with(0);
 }
@@ -165,12 +167,33 @@ fn flaky_sets_aside_a_command_that_always_fails() {
 }
 
 #[test]
+fn flaky_has_no_verdict_without_a_disturbed_run() {
+    if !can_run(&["true"]) {
+        return;
+    }
+    let output = Directory::new().run("flaky --time 0s -- true").exits_with(2);
+    assert!(output.stdout.contains("1 test had no run with a disturbance"), "{}", output.stdout);
+}
+
+#[test]
+fn flaky_retries_a_test_before_it_calls_that_broken() {
+    if !can_run(&["sh", "date"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("test.sh", "test $(date +%H) != 12");
+
+    let report = directory.run("flaky --json --time 0s -- sh test.sh").exits_with(1).json();
+    assert_eq!(findings(&report), ["sh test.sh: clock"]);
+}
+
+#[test]
 fn flaky_message_is_bounded_for_any_output() {
     if !can_run(&["sh", "head"]) {
         return;
     }
     let directory = Directory::new();
-    directory.write("test.sh", "head -c 20000000 /dev/urandom; exit 1");
+    directory.write("test.sh", "head -c 5000000 /dev/urandom; exit 1");
     let report = directory.run("flaky --json --time 0s -- sh test.sh").exits_with(2).json();
 
     assert!(report["tests"][0]["findings"][0]["message"].as_str().unwrap().len() <= 4 << 10);
