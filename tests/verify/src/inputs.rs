@@ -24,7 +24,10 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
     ("sim/mutants/src", &["kv/src", "sim/mutants/survivors.txt"]),
     ("sim/planted/src", &["tests/src/cargo.rs"]),
-    ("sim/programs/src", &["sim/programs/examples", "docs/reference/system-calls.md"]),
+    (
+        "sim/programs/src",
+        &["sim/programs/examples", "docs/reference/system-calls.md", "fuzz/corpus/readers"],
+    ),
     ("sim/programs/tests/main.rs", &["fuzz/corpus/readers"]),
     ("sim/programs/tests/front/races", &["sim/programs/benchmark/races/programs"]),
     ("sim/tests/all", &["deploy/sweep", "fuzz/corpus", "sim/bugs", "sim/regressions"]),

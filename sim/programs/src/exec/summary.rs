@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn identity_of_a_plain_command_is_its_last_line_without_numbers() {
-        let identity = |output| summary("./tests", output).identity(&Ending::Exited(1));
+        let identity = |output| summary("./check", output).identity(&Ending::Exited(1));
         let original = identity("start\nlost 3 of 10 at 0x7f3a\n\n");
 
         assert!(original.covers(&identity("lost 12 of 10 at 0x5b\n")));

@@ -87,7 +87,7 @@ pub(crate) fn search(
     Ok(report)
 }
 
-/// A pass of the first run alone says nothing about flakiness, so it must not look like a verdict.
+/// A pass of the first run alone is no evidence against flakiness, so it must not look like a verdict.
 fn note_undisturbed(report: &mut Report, has_no_other_run: bool) {
     let is_undisturbed = |test: &&mut TestReport| {
         test.verdict == Verdict::Passed && (test.rate.runs == 1 || has_no_other_run)

@@ -116,7 +116,7 @@ impl Runner for JunitConsole {
             }
         }
 
-        // The lines of tests that run at once could not be told apart.
+        // The lines of tests that run at once would be interleaved.
         configure(&mut own, PARALLEL_KEY, "false");
         let seed = match selection.order {
             Order::Given => None,

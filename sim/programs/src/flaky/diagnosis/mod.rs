@@ -2,7 +2,7 @@
 //!
 //! The cause is the part of the failing plan that cannot be returned to that of a passing run. The parts are not quite independent:
 //! without the other tests, a test draws other random numbers, and any change moves the clock. So a part is also drawn again a few
-//! times, before the failure is said to need it or not. The steps are:
+//! times, to decide whether the failure needs it. The steps are:
 //!
 //! 1. [`clock`] confirms a failure whose clock has made steps.
 //! 2. [`order`] drops the other tests, as far as the failure allows.
