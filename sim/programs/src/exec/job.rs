@@ -84,6 +84,8 @@ impl Observation {
 pub(crate) struct Run {
     pub(crate) output: Output,
     pub(crate) stalls: Vec<Stall>,
+    /// Whether a process has reported its source lines.
+    pub(crate) has_traced_lines: bool,
     pub(crate) notes: VecDeque<OrderNote>,
     /// The lines that describe its threads.
     pub(crate) threads: Vec<String>,
@@ -210,6 +212,7 @@ impl Job {
         launch.mode = Mode::Command(attempts.rewound_input());
         launch.wait_loops = attempts.loops.clone();
         launch.cores = schedule.cores();
+        launch.traces_lines = schedule.traces_lines;
         launch.core_prefix = observation.core_prefix(schedule.seed);
         self.add_files(&mut launch);
         variation.apply(&mut launch);
@@ -356,6 +359,7 @@ impl Execution<'_> {
             not_checked,
             hash: self.hash,
         };
-        Run { output, stalls: self.stalls, notes: self.notes, threads }
+        let has_traced_lines = self.supervisor.has_traced_lines();
+        Run { output, stalls: self.stalls, has_traced_lines, notes: self.notes, threads }
     }
 }

@@ -38,6 +38,7 @@ impl Failure {
     ) -> Option<Race> {
         let schedule_of = |candidate: &Candidate| {
             Schedule::listed(candidate.seed, self.run.output.date, candidate.stalls.clone())
+                .with_lines(self.run.has_traced_lines)
         };
         let trial = |candidate: &Candidate| {
             Some(self.repeat(&schedule_of(candidate), &Observation::default(), input)?.stalls)

@@ -17,6 +17,8 @@ use crate::{
 const IDLE_INTERVAL: u64 = 8;
 /// One seed in this many has a late thread instead of short stalls. One such run finds a wait far more often than one run finds a race.
 const LATE_INTERVAL: u64 = 16;
+/// One seed in this many leaves Python and Java untraced, so that stalls also reach their runtimes and their native extensions.
+pub(crate) const UNTRACED_INTERVAL: u64 = 7;
 /// The longest time by which a thread is late, unless the user sets another. rr's chaos mode starves a thread for as long.
 pub(crate) const DEFAULT_MAX_DELAY: Duration = Duration::from_secs(2);
 /// Consecutive seeds take turns among these. A runtime such as Go's runs as many tasks at once.
@@ -31,6 +33,8 @@ pub(crate) struct Schedule {
     pub(crate) date: Option<Date>,
     pub(crate) stalling: Stalling,
     pub(crate) delay: Option<Delay>,
+    /// Whether Python and Java report their source lines.
+    pub(crate) traces_lines: bool,
 }
 
 /// The content of a file of stalls.
@@ -39,6 +43,8 @@ pub(crate) struct Schedule {
 struct Saved {
     seed: u64,
     date: Option<TomlDate>,
+    #[serde(default)]
+    lines: bool,
     stalls: Vec<String>,
 }
 
@@ -56,11 +62,18 @@ impl Schedule {
 
         let is_idle = seed.is_multiple_of(IDLE_INTERVAL) || is_late;
         let stalling = if is_idle { Stalling::Off } else { Stalling::Drawn };
-        Self { seed, date, stalling, delay }
+        let traces_lines = !is_idle && seed % UNTRACED_INTERVAL != UNTRACED_INTERVAL - 1;
+        Self { seed, date, stalling, delay, traces_lines }
     }
 
     pub(crate) fn listed(seed: u64, date: Option<Date>, stalls: Vec<Stall>) -> Self {
-        Self { seed, date, stalling: Stalling::Listed(stalls), delay: None }
+        let traces_lines = stalls.iter().any(Stall::is_at_line);
+        Self { seed, date, stalling: Stalling::Listed(stalls), delay: None, traces_lines }
+    }
+
+    /// Traces source lines, even if no stall is at one.
+    pub(crate) fn with_lines(self, traces_lines: bool) -> Self {
+        Self { traces_lines: self.traces_lines || traces_lines, ..self }
     }
 
     pub(super) fn cores(&self) -> u64 {
@@ -89,7 +102,7 @@ impl Schedule {
             return Err(format!("it may list at most {MAX_STALLS} stalls"));
         }
         let stalls = saved.stalls.iter().map(|line| line.parse()).collect::<Result<_, String>>()?;
-        Ok(Self::listed(saved.seed, saved.date.map(|date| date.0), stalls))
+        Ok(Self::listed(saved.seed, saved.date.map(|date| date.0), stalls).with_lines(saved.lines))
     }
 
     /// Returns the text of its file.
@@ -97,6 +110,7 @@ impl Schedule {
         let lines: String =
             self.stalls().iter().map(|stall| format!("    \"{stall}\",\n")).collect();
         let date = self.date.map(|date| format!("date = {date}\n")).unwrap_or_default();
-        format!("seed = {}\n{date}stalls = [\n{lines}]\n", self.seed)
+        let traces = if self.traces_lines { "lines = true\n" } else { "" };
+        format!("seed = {}\n{date}{traces}stalls = [\n{lines}]\n", self.seed)
     }
 }

@@ -202,7 +202,7 @@ mod tests {
 
     fn shrink(count: u64, jobs: usize, needed: impl Fn(u64) -> bool + Sync) -> Shrunk {
         let trial = |candidate: &Candidate| {
-            let has = |pass| candidate.stalls.iter().any(|stall| stall.pass == pass);
+            let has = |pass| candidate.stalls.iter().any(|stall| stall.pass.last() == pass);
             (1..=count).filter(|pass| needed(*pass)).all(has).then(|| candidate.stalls.clone())
         };
         let failed = Candidate { seed: 0, stalls: stalls(count) };
@@ -214,7 +214,8 @@ mod tests {
     fn shrinking_keeps_the_needed_stalls_with_any_number_of_jobs() {
         for jobs in [1, 2, 7] {
             let shrunk = shrink(50, jobs, |pass| [3, 31].contains(&pass));
-            let passes = Vec::from_iter(shrunk.candidate.stalls.iter().map(|stall| stall.pass));
+            let passes =
+                Vec::from_iter(shrunk.candidate.stalls.iter().map(|stall| stall.pass.last()));
 
             assert_eq!(passes, [3, 31]);
             assert!(shrunk.is_done);

@@ -298,6 +298,7 @@ impl Recipe {
             cores: self.resources.cores.unwrap_or(CORES),
             resources: self.resources,
             has_breakpoints: !self.refuses_breakpoints,
+            traces_lines: false,
             node: view.node,
             hosts: view.hosts.to_vec(),
             roles: view.roles.to_vec(),

@@ -216,6 +216,11 @@ impl Supervisor {
         self.kernel.end_tests();
     }
 
+    /// Returns whether a process has been made to report its source lines.
+    pub(crate) fn has_traced_lines(&self) -> bool {
+        self.kernel.threads.stalls.lines.has_tracer
+    }
+
     pub(crate) fn usage(&self) -> Usage {
         self.kernel.usage()
     }

@@ -41,6 +41,12 @@ impl<'a> Fields<'a> {
         self.0.remove(name)
     }
 
+    /// Takes a field if it has this word, in any case.
+    pub(super) fn take_word(&mut self, name: &str, word: &str) -> bool {
+        let has_word = self.0.get(name).is_some_and(|text| text.eq_ignore_ascii_case(word));
+        has_word && self.text(name).is_some()
+    }
+
     pub(super) fn number(&mut self, name: &str, min: u64, max: u64) -> Result<Option<u64>, String> {
         let Some(text) = self.text(name) else { return Ok(None) };
         let number = match text.to_ascii_lowercase().strip_prefix("0x") {

@@ -94,6 +94,8 @@ pub(crate) struct Launch {
     pub(crate) resources: Resources,
     /// Whether its code may get breakpoints.
     pub(crate) has_breakpoints: bool,
+    /// Whether Python and Java then report their source lines, so that threads can stall there. That changes the run.
+    pub(crate) traces_lines: bool,
     pub(crate) node: NodeId,
     pub(crate) hosts: Vec<String>,
     pub(crate) roles: Vec<(String, Range<NodeId>)>,

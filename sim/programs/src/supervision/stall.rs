@@ -4,16 +4,25 @@
 //! thread=2 module=server offset=0x11c5 after_calls=3 pass=1 us=4000
 //! thread=1 call=futex pass=2 us=250
 //! address=0x7fffe1012345 steps=12 pass=7 us=64000
+//! file=pool/worker.py line=88 pass=every us=2000
 //! ```
 
 use std::{fmt, str::FromStr, time::Duration};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
 use super::fields::Fields;
 
 /// The name of the call from which a new thread returns.
 pub(crate) const START: &str = "start";
+
+/// The number of passes after which a stall at every pass ends. A hot loop would otherwise run into the program's timeouts.
+pub(crate) const MAX_REPETITIONS: u64 = 128;
+const EVERY: &str = "every";
+/// The characters of a file's name that would need quotes, in a line of fields or in the file around that.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'.').remove(b'/').remove(b'_').remove(b'-').remove(b'$');
 
 const MAX_PASS: u64 = 1_000_000;
 const MAX_STEPS: u64 = 10_000;
@@ -28,6 +37,33 @@ pub(crate) enum Place {
     Instruction { module: String, offset: u64 },
     /// Some instructions after an address in generated code.
     Generated { address: u64, steps: u64 },
+    /// Before a line of Python or Java. The file is named as within its package, so it is the same on each machine.
+    Line { file: String, number: u32 },
+}
+
+/// The passes of a place at which a thread stalls.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Occurrence {
+    /// This one, counted from one.
+    Nth(u64),
+    /// Each of the first [`MAX_REPETITIONS`].
+    Every,
+}
+
+impl Occurrence {
+    pub(crate) fn includes(self, pass: u64) -> bool {
+        match self {
+            Self::Nth(own) => pass == own,
+            Self::Every => pass <= MAX_REPETITIONS,
+        }
+    }
+
+    pub(crate) fn last(self) -> u64 {
+        match self {
+            Self::Nth(own) => own,
+            Self::Every => MAX_REPETITIONS,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,9 +74,14 @@ pub(crate) struct Stall {
     pub(crate) place: Place,
     /// The number of the thread's system calls after which its passes of the place count.
     pub(crate) after_calls: u64,
-    /// The pass at which it stalls, from one.
-    pub(crate) pass: u64,
+    pub(crate) pass: Occurrence,
     pub(crate) length_us: u64,
+}
+
+impl Stall {
+    pub(crate) fn is_at_line(&self) -> bool {
+        matches!(self.place, Place::Line { .. })
+    }
 }
 
 /// The source of a node's stalls.
@@ -127,11 +168,18 @@ impl fmt::Display for Stall {
                 write!(f, "module={module} offset={offset:#x}")?
             }
             Place::Generated { address, steps } => write!(f, "address={address:#x} steps={steps}")?,
+            Place::Line { file, number } => {
+                write!(f, "file={} line={number}", utf8_percent_encode(file, ESCAPED))?
+            }
         }
         if self.after_calls > 0 {
             write!(f, " after_calls={}", self.after_calls)?;
         }
-        write!(f, " pass={} us={}", self.pass, self.length_us)
+        match self.pass {
+            Occurrence::Nth(pass) => write!(f, " pass={pass}")?,
+            Occurrence::Every => write!(f, " pass={EVERY}")?,
+        }
+        write!(f, " us={}", self.length_us)
     }
 }
 
@@ -143,10 +191,24 @@ fn read_place(fields: &mut Fields<'_>) -> Result<Place, String> {
         let offset = fields.number("offset", 0, u32::MAX.into())?.ok_or("`offset` is missing")?;
         return Ok(Place::Instruction { module: module.into(), offset });
     }
+    if let Some(file) = fields.text("file") {
+        let number = fields.number("line", 1, u32::MAX.into())?.ok_or("`line` is missing")?;
+        let file = percent_decode_str(file).decode_utf8_lossy().into();
+        return Ok(Place::Line { file, number: number as u32 });
+    }
 
     let address = fields.number("address", 1, i64::MAX as u64)?;
-    let address = address.ok_or("it needs a `call`, a `module` or an `address`")?;
+    let address = address.ok_or("it needs a `call`, a `module`, a `file` or an `address`")?;
     Ok(Place::Generated { address, steps: fields.number("steps", 0, MAX_STEPS)?.unwrap_or(0) })
+}
+
+fn read_occurrence(fields: &mut Fields<'_>) -> Result<Occurrence, String> {
+    if fields.take_word("pass", EVERY) {
+        return Ok(Occurrence::Every);
+    }
+    let pass =
+        fields.number("pass", 1, MAX_PASS).map_err(|error| format!("{error}, or `{EVERY}`"))?;
+    Ok(Occurrence::Nth(pass.unwrap_or(1)))
 }
 
 impl FromStr for Stall {
@@ -154,13 +216,19 @@ impl FromStr for Stall {
 
     fn from_str(line: &str) -> Result<Self, String> {
         Fields::parse(line, "stall", |fields| {
-            Ok(Self {
+            let stall = Self {
                 thread: fields.number("thread", 0, u32::MAX.into())?,
                 place: read_place(fields)?,
                 after_calls: fields.number("after_calls", 0, u64::MAX)?.unwrap_or(0),
-                pass: fields.number("pass", 1, MAX_PASS)?.unwrap_or(1),
+                pass: read_occurrence(fields)?,
                 length_us: fields.number("us", 1, MAX_LENGTH_US)?.ok_or("`us` is missing")?,
-            })
+            };
+            if stall.is_at_line() && (stall.thread.is_some() || stall.after_calls > 0) {
+                return Err(
+                    "a line counts all passes, so it takes no `thread` or `after_calls`".into()
+                );
+            }
+            Ok(stall)
         })
     }
 }
@@ -189,6 +257,7 @@ mod tests {
             "thread=2 module=libstdc++.so.6 offset=0x11c5 after_calls=3 pass=1 us=4000",
             "thread=1 call=futex pass=2 us=250",
             "address=0x7fffe1012345 steps=12 pass=7 us=64000",
+            "file=my%20pool/caf%C3%A9%22.py line=88 pass=every us=2000",
         ] {
             assert_eq!(line.parse::<Stall>().unwrap().to_string(), line);
         }
@@ -205,6 +274,9 @@ mod tests {
             ("call=read us=1 us=2", "a field twice"),
             ("call=read offset=1 us=1", "does not belong there"),
             ("module=a us=1", "`offset` is missing"),
+            ("file=a.py us=1", "`line` is missing"),
+            ("file=a.py line=1 thread=1 us=1", "takes no `thread`"),
+            ("call=read pass=all us=1", "or `every`"),
             ("read", "NAME=VALUE"),
         ] {
             let error = line.parse::<Stall>().unwrap_err();

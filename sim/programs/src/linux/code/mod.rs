@@ -12,6 +12,8 @@
 
 mod dispatch_table;
 mod elf;
+mod exports;
+mod frame;
 mod functions;
 mod go;
 mod interpreter;
@@ -24,11 +26,13 @@ mod unwind;
 
 pub(crate) use self::{
     dispatch_table::EvalLoop,
+    exports::exported_functions,
+    frame::{Frame, Origin, SourceLine},
     interpreter::Interpreter,
     leaks::{Leak, LeakKind, Leaks},
     points::{Analysis, Group, Point, PointKind, is_steppable},
     runtime::is_runtime_library,
     stores::{AddressRegisters, stores},
-    symbols::{Frame, Symbols},
+    symbols::Symbols,
     unwind::FrameRegisters,
 };

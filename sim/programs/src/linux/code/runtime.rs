@@ -28,6 +28,14 @@ const NAMESPACES: [&str; 6] = ["std::", "core::", "alloc::", "test::", "__gnu_cx
 const SOURCE_DIRECTORIES: [&str; 5] =
     ["/rustc/", "/rust/deps/", "/rustlib/src/", "/include/c++/", "/usr/include/"];
 
+/// The directories into which cargo and Go put the sources of other packages.
+const DEPENDENCY_DIRECTORIES: [&str; 4] =
+    ["/registry/src/", "/git/checkouts/", "/pkg/mod/", "/vendor/"];
+
+pub(super) fn is_dependency(file: &str) -> bool {
+    DEPENDENCY_DIRECTORIES.iter().any(|directory| file.contains(directory))
+}
+
 pub(crate) fn is_runtime_library(name: &str) -> bool {
     LIBRARIES.iter().any(|library| name.starts_with(library))
 }

@@ -1,56 +1,22 @@
 //! The functions and the source lines of a file's instructions: from DWARF, or else from Go's table, or else from the symbols.
 
-use std::{fmt, io::Read as _, ops::Range, rc::Rc};
+use std::{io::Read as _, ops::Range, rc::Rc};
 
 use flate2::read::ZlibDecoder;
 use gimli::{Dwarf, EndianRcSlice, LittleEndian};
-use harness::low_level::text::one_line;
 use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSymbol as _, SymbolKind};
 
 use super::{
     elf::{Elf, displacement, text_segment},
+    frame::{Frame, Origin},
     functions::{UnwindTable, containing},
     go::GoTable,
-    runtime::{is_go_runtime, is_native_runtime, is_runtime_library},
+    runtime::{is_dependency, is_go_runtime, is_native_runtime},
     unwind::{FrameRegisters, ReadWord},
 };
 
 /// The maximum size of a section of debug information, once it is decompressed.
 const MAX_SECTION_BYTES: u64 = 1 << 30;
-/// The number of characters of a function's name that a frame shows.
-const MAX_NAME_CHARS: usize = 100;
-
-/// A function on a stack.
-#[derive(Clone, PartialEq)]
-pub(crate) struct Frame {
-    function: Option<String>,
-    /// Its file and line, or else its module and offset.
-    place: String,
-    pub(crate) is_runtime: bool,
-    pub(crate) has_line: bool,
-}
-
-impl Frame {
-    pub(crate) fn without_symbols(module: &str, offset: u64) -> Self {
-        let place = format!("{module}+{offset:#x}");
-        Self { function: None, place, is_runtime: is_runtime_library(module), has_line: false }
-    }
-
-    /// Returns its place without the directory.
-    pub(crate) fn short_place(&self) -> String {
-        one_line(self.place.rsplit('/').next().unwrap_or_default())
-    }
-}
-
-impl fmt::Display for Frame {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(function) = &self.function {
-            let name: String = function.chars().take(MAX_NAME_CHARS).collect();
-            write!(f, "in {} ", one_line(&name))?;
-        }
-        write!(f, "at {}", one_line(&self.place))
-    }
-}
 
 #[derive(Default)]
 pub(crate) struct Symbols {
@@ -123,12 +89,19 @@ impl Symbols {
             let is_runtime = match in_go {
                 Some(_) => function.as_deref().is_none_or(is_go_runtime),
                 None => {
-                    unnamed.is_runtime
+                    unnamed.is_runtime()
                         || is_native_runtime(function.as_deref(), line.map(|(file, _)| file))
                 }
             };
-            let place = line.map_or(unnamed.place, |(file, line)| format!("{file}:{line}"));
-            Frame { function, place, is_runtime, has_line: line.is_some() }
+            let origin = match line {
+                _ if is_runtime => Origin::Runtime,
+                Some((file, _)) if is_dependency(file) => Origin::Dependency,
+                _ => Origin::Project,
+            };
+            match line {
+                Some((file, number)) => Frame::at_line(function, file, number, origin),
+                None => Frame { function, origin, ..unnamed },
+            }
         };
 
         let mut frames = Vec::new();

@@ -12,7 +12,7 @@ use zerocopy::IntoBytes as _;
 use super::{
     breakpoints::{INT3, Patch, apply_all},
     code_map::{CodeMapping, code_mappings},
-    ptrace::{REGION_END, RealThread, SCRATCH_END},
+    ptrace::{RealThread, SCRATCH_END, TRACER_SOURCE},
     shared_memory::Memories,
 };
 use crate::linux::{abi::PAGE_BYTES, code::EvalLoop};
@@ -29,7 +29,7 @@ const TRAMPOLINE_BYTES: u64 = 32;
 const TRAP: u64 = 10;
 const TARGET: u64 = 24;
 
-const _: () = assert!(TRAMPOLINES + OPCODES as u64 * TRAMPOLINE_BYTES == REGION_END);
+const _: () = assert!(TRAMPOLINES + OPCODES as u64 * TRAMPOLINE_BYTES == TRACER_SOURCE);
 
 /// Assembles a trampoline. It changes only the flags, which no compiler keeps across an indirect jump.
 fn trampoline(target: u64) -> Vec<u8> {
@@ -84,7 +84,7 @@ fn find_table(process: RealThread, mapping: &CodeMapping) -> Option<(u64, [u64; 
 
 /// Returns the code of the next bytecode, if the `int3` at this address has ended a slice.
 pub(super) fn after_slice(thread: RealThread, address: u64) -> Option<u64> {
-    if !(TRAMPOLINES..REGION_END).contains(&address) || address % TRAMPOLINE_BYTES != TRAP {
+    if !(TRAMPOLINES..TRACER_SOURCE).contains(&address) || address % TRAMPOLINE_BYTES != TRAP {
         return None;
     }
     thread.read_value(address - TRAP + TARGET).ok()

@@ -257,3 +257,10 @@ impl HostHandle {
         Ok(bytes)
     }
 }
+
+/// Reads a source file for a report. The program does not see that, and does not depend on it.
+pub(crate) fn read_source_file(path: &str, max_bytes: u64) -> Option<Vec<u8>> {
+    // Debug information may name a FIFO, whose opening would wait.
+    let metadata = std::fs::metadata(path).ok()?;
+    (metadata.is_file() && metadata.len() <= max_bytes).then(|| std::fs::read(path).ok())?
+}

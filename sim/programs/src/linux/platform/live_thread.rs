@@ -433,6 +433,18 @@ impl LiveThread {
         self.thread.resume_past_signals()
     }
 
+    /// Runs other code up to its first call or fault. That overwrites the real registers, until the thread resumes.
+    pub(super) fn divert(&mut self, registers: Registers) -> Stop {
+        self.is_dirty = true;
+        self.thread.set_registers(registers);
+        loop {
+            match self.thread.resume(None) {
+                Stop::Signal(signal) if !FAULTS.contains(&signal) => {}
+                stop => return stop,
+            }
+        }
+    }
+
     /// Returns the error of a real call that has not caused the expected stop.
     fn error_at(&self, stop: Stop) -> Errno {
         self.thread.stub_result(stop).err().unwrap_or(Errno::EINVAL)

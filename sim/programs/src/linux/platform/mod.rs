@@ -29,6 +29,7 @@ mod processes;
 mod program_copy;
 mod protection;
 mod ptrace;
+mod python_tracer;
 mod seccomp;
 mod shared_memory;
 mod signal_frame;
@@ -44,7 +45,7 @@ pub(crate) use self::{
     core_file::{CoreProcess, CoreThread, FatalSignal},
     cpuid::feature_names,
     file_memory::FileMemory,
-    host_files::{HostFiles, HostHandle, HostStatus, MODIFIED_SECONDS},
+    host_files::{HostFiles, HostHandle, HostStatus, MODIFIED_SECONDS, read_source_file},
     instructions::Destination,
     launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
     live_thread::{Resumption, Trap},
@@ -53,6 +54,7 @@ pub(crate) use self::{
     memory_watch::MemoryLimit,
     program_copy::keep_copy,
     protection::trap_write_access,
+    python_tracer::Attachment,
     seccomp::{Exemption, Filter},
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},

@@ -21,6 +21,7 @@ use super::{
     processes::Handle,
     program_copy::while_busy,
     ptrace::{NO_CALL, SYSCALL},
+    python_tracer::{Attachment, attach},
     seccomp::Filter,
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
@@ -263,6 +264,11 @@ impl Tracee {
             thread.step_within(&ranges, steps);
             thread.call()
         });
+    }
+
+    /// Makes CPython report its lines, if the process has it. The thread must be at the call with which it has created another.
+    pub(crate) fn attach_python_tracer(&self) -> Attachment {
+        self.session.ask(self.handle, |real, handle| attach(real, *handle))
     }
 
     pub(crate) fn backtrace(&self, executable: &str) -> Vec<Frame> {

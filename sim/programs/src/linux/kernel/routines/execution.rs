@@ -3,7 +3,7 @@
 use libc::{SIGTRAP, c_int};
 use zerocopy::{FromBytes as _, IntoBytes as _};
 
-use super::stalls::Passage;
+use super::{runtimes::RUNTIMES, stalls::Passage};
 use crate::linux::{
     kernel::state::Kernel,
     platform::{Cause, Destination, Resumption, Trap, Turn},
@@ -43,7 +43,9 @@ impl Kernel {
     /// Lets the real thread run until its turn ends: at a call, a read of the counter or of a random number, a stall, a preemption or a fatal fault.
     pub(crate) fn run_own_code(&mut self) {
         self.explain_turn();
-        self.prepare_breakpoints();
+        for runtime in RUNTIMES {
+            runtime.arm(self);
+        }
 
         let (thread, process) = self.threads.thread_and_process();
         process.memory.publish_time(&thread.tracee, &self.clock);
@@ -64,10 +66,14 @@ impl Kernel {
             }
 
             let has_turn_ended = match trap {
-                Trap::Call => {
-                    self.explain_call();
-                    return self.threads.begin_call(&mut self.clock, &mut self.recorder);
-                }
+                Trap::Call => match self.intercept_call() {
+                    Passage::GoesOn => false,
+                    Passage::Stalls => true,
+                    Passage::IsOther => {
+                        self.explain_call();
+                        return self.threads.begin_call(&mut self.clock, &mut self.recorder);
+                    }
+                },
                 Trap::Counter => {
                     return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
                 }

@@ -41,7 +41,7 @@ impl Kernel {
         !self.threads.thread().stretch.is_computation
             && (self.clock.next_deadline().is_some()
                 || self.threads.shares_memory()
-                || self.threads.has_rival_by(u64::MAX))
+                || self.threads.has_rival_of(self.threads.thread_id(), u64::MAX))
     }
 
     /// Returns the CPU time after which a thread stops. A server's does so rarely, because each stop spoils its prefix cache.

@@ -13,39 +13,42 @@ use crate::{
             threads::stalls::{
                 breakpoints::Breakpoint,
                 delays::{Delays, Moment},
-                listed::Runner,
-                odds::{Draw, Pass, max_stall_ns},
-                passes::{EndedCall, Passes},
+                listed::ThreadCount,
+                odds::{Draw, Pass, PlaceKind, max_stall_ns},
+                passes::EndedCall,
             },
             watch::Watch,
         },
         platform::DebugRegisters,
     },
-    supervision::stall::{Place, START, Stall},
+    supervision::stall::{Occurrence, Place, START, Stall},
 };
 
-/// One call in this many has its stack searched for returns to generated code.
+/// One call in this many has its stack searched for returns to generated code. A search reads three pages, which costs as much as a call.
 const CALLS_PER_SEARCH: usize = 4;
-/// The cost of the passes after which a thread's debug registers are cleared until the next epoch: while it has made few calls
-/// or in a dense seed starts others, and otherwise.
+/// A thread with fewer calls than this is young. A test's worker does its work then, and a runtime's threads have long been started.
 const YOUNG_CALLS: u64 = 100;
+/// The cost after which the debug registers of a young thread are cleared until the next epoch. It covers the linking of a lambda.
 const YOUNG_BUDGET: u64 = 2_048;
+/// That of an older thread, which a server has by the hundred.
 const LATER_BUDGET: u64 = 96;
-/// A pass within this many bytes of the outermost has this cost, and a deeper one has a cost of one and this weight.
+/// A pass within this many bytes of the outermost frame is shallow. That is about ten frames of a JVM's interpreter.
 const SHALLOW_BYTES: u64 = 1_024;
+/// A shallow pass costs this much of the budget, and a deep one costs one. So deep ones do not use it up before the user's code runs.
 const SHALLOW_COST: u64 = 4;
+/// A deep pass counts as this fraction of a new place, because the runtime makes hundreds for each of the user's.
 const DEEP_WEIGHT: f64 = 1.0 / 256.0;
-/// The number of draws with which a thread tries to fill its debug registers.
+/// The number of draws with which a thread tries to fill its four debug registers. Most returns are to the same few addresses.
 const REGISTER_DRAWS: usize = 16;
 /// The key under which a thread counts the generated code that it passes.
 const GENERATED_CODE: u64 = 0;
 
-/// What a thread does at an `int3`.
+/// What a thread does at an `int3`, or at the call of a tracer.
 #[derive(PartialEq)]
 pub(super) enum Passage {
     GoesOn,
     Stalls,
-    /// It is not the breakpoint of a stall.
+    /// It is the program's own.
     IsOther,
 }
 
@@ -63,21 +66,16 @@ fn debug_registers(addresses: impl Iterator<Item = u64>) -> DebugRegisters {
 }
 
 impl Kernel {
-    fn runner(&mut self) -> Runner {
+    fn thread_count(&mut self) -> ThreadCount {
         let number = (self.threads.thread_id() - self.threads.first_id()).into();
-        Runner { number, calls: self.threads.thread().position.calls }
+        ThreadCount { number, calls: self.threads.thread().position.calls }
     }
 
     /// Drops the breakpoints and the counts of an earlier period.
     fn enter_period(&mut self) {
         let (thread, process, stalls) = self.threads.with_stalls();
         process.breakpoints.borrow_mut().enter_period(&thread.tracee, stalls.period);
-
-        let position = &mut thread.position;
-        if position.passes.period != stalls.period {
-            position.passes = Passes::new(stalls.period, position.calls);
-            position.debug_registers = DebugRegisters::default();
-        }
+        thread.position.enter_period(stalls.period);
     }
 
     /// Stalls the current thread, if it has just ended a call after which it should. Returns whether it has.
@@ -107,13 +105,13 @@ impl Kernel {
             EndedCall::Call { .. } => Moment::Call,
         };
         if let Some(length_us) = self.pass_moment(moment) {
-            let Runner { number, calls } = self.runner();
+            let ThreadCount { number, calls } = self.thread_count();
             let place = Place::Call(name);
             self.delay_thread(Stall {
                 thread: Some(number),
                 place,
                 after_calls: calls,
-                pass: 1,
+                pass: Occurrence::Nth(1),
                 length_us,
             });
             return true;
@@ -122,11 +120,11 @@ impl Kernel {
         let stall = if self.threads.stalls.are_drawn {
             self.draw_after_call(name, has_waited)
         } else {
-            let runner = self.runner();
+            let counts = self.thread_count();
             self.threads
                 .stalls
                 .listed
-                .pass(runner, |place| matches!(place, Place::Call(call) if *call == name))
+                .pass(counts, |place| matches!(place, Place::Call(call) if *call == name))
         };
         stall.map(|stall| self.stall(stall)).is_some()
     }
@@ -145,7 +143,7 @@ impl Kernel {
 
     fn draw_after_call(&mut self, name: String, has_waited: bool) -> Option<Stall> {
         self.enter_period();
-        let runner = self.runner();
+        let counts = self.thread_count();
         let is_alone = self.threads.is_alone();
         let (thread, process, stalls) = self.threads.with_stalls();
         stalls.odds.count_call();
@@ -154,12 +152,14 @@ impl Kernel {
         let pass = passes.of_calls.entry(name.clone()).or_default();
         *pass += 1;
 
-        let is_focused =
-            stalls.odds.prefers_managed_code && process.breakpoints.borrow().is_managed();
-        let is_wanted =
-            stalls.odds.has_call_stalls && !is_focused && !stalls.odds.is_quiet(self.clock.now())
-                || !stalls.has_breakpoints
-                || !self.recorder.is_command();
+        let breakpoints = process.breakpoints.borrow();
+        let is_focused = breakpoints.has_line_tracer
+            || stalls.odds.strategy.prefers_managed_code && breakpoints.is_managed();
+        let is_wanted = stalls.odds.strategy.has_call_stalls
+            && !is_focused
+            && !stalls.odds.has_exclusive_stall(self.clock.now())
+            || !stalls.has_breakpoints
+            || !self.recorder.is_command();
         let length_us = if has_waited && std::mem::take(&mut passes.awaits_handover) {
             stalls.odds.draw_after_handover(self.clock.now())
         } else if is_wanted && !is_alone {
@@ -170,10 +170,10 @@ impl Kernel {
 
         Some(Stall {
             length_us,
-            thread: Some(runner.number),
+            thread: Some(counts.number),
             place: Place::Call(name),
             after_calls: passes.first_call,
-            pass: *pass,
+            pass: Occurrence::Nth(*pass),
         })
     }
 
@@ -187,6 +187,13 @@ impl Kernel {
             return self.arm_listed();
         }
 
+        // The lines of a traced process are its places. Its machine code is a runtime's.
+        if self.threads.stalls.are_drawn
+            && self.threads.process().breakpoints.borrow().has_line_tracer
+        {
+            return;
+        }
+
         // The real kernel has yet to make a call that passes, and that may change the mappings.
         let thread = self.threads.thread();
         let has_run = std::mem::replace(&mut thread.position.has_run, true);
@@ -196,12 +203,12 @@ impl Kernel {
     }
 
     fn arm_listed(&mut self) {
-        let runner = self.runner();
+        let counts = self.thread_count();
         let (thread, process, stalls) = self.threads.with_stalls();
         let mut breakpoints = process.breakpoints.borrow_mut();
         thread.position.has_run = true;
 
-        let awaited = || stalls.listed.awaited(runner);
+        let awaited = || stalls.listed.awaited(counts);
         if !thread.is_calling() && awaited().any(|place| matches!(place, Place::Instruction { .. }))
         {
             breakpoints.refresh(&thread.tracee, &process.memory.program().executable);
@@ -211,7 +218,7 @@ impl Kernel {
         thread.position.debug_registers =
             debug_registers(awaited().filter_map(|place| match place {
                 Place::Generated { address, .. } => Some(*address),
-                Place::Call(_) | Place::Instruction { .. } => None,
+                Place::Call(_) | Place::Instruction { .. } | Place::Line { .. } => None,
             }));
     }
 
@@ -231,7 +238,8 @@ impl Kernel {
 
         let position = &mut thread.position;
         let is_new_batch = position.passes.meet(breakpoints.batch, position.calls);
-        if !is_new_batch || breakpoints.returns.is_empty() || odds.spares(&position.passes.share) {
+        if !is_new_batch || breakpoints.returns.is_empty() || odds.spares(&position.passes.in_epoch)
+        {
             return;
         }
 
@@ -246,7 +254,7 @@ impl Kernel {
             .map(|_| breakpoints.returns[odds.draw_index(breakpoints.returns.len())]);
         position.debug_registers = debug_registers(drawn);
         position.passes.generated_budget = if position.calls < YOUNG_CALLS
-            || odds.is_dense() && position.passes.share.parent_epoch == odds.epoch
+            || odds.strategy.is_dense() && position.passes.in_epoch.parent_epoch == odds.epoch
         {
             YOUNG_BUDGET
         } else {
@@ -259,7 +267,7 @@ impl Kernel {
 
     /// Handles an `int3` that the current thread has executed.
     pub(super) fn pass_breakpoint(&mut self, address: u64, r14: u64) -> Passage {
-        let runner = self.runner();
+        let counts = self.thread_count();
         let (thread, process, stalls) = self.threads.with_stalls();
         if process.breakpoints.borrow().original(address).is_none() {
             return Passage::IsOther;
@@ -273,7 +281,7 @@ impl Kernel {
 
         let (thread, process, stalls) = self.threads.with_stalls();
         let stall = if stalls.are_drawn {
-            self.draw_at_breakpoint(runner, address, r14)
+            self.draw_at_breakpoint(counts, address, r14)
         } else if stalls.has_sample() {
             let mut breakpoints = process.breakpoints.borrow_mut();
             if let Some(breakpoint) = breakpoints.drawn_at(address) {
@@ -284,7 +292,7 @@ impl Kernel {
             None
         } else {
             let breakpoints = process.breakpoints.borrow();
-            stalls.listed.pass(runner, |place| breakpoints.is_at(place, address))
+            stalls.listed.pass(counts, |place| breakpoints.is_at(place, address))
         };
         stall.map(|stall| self.stall(stall)).map_or(Passage::GoesOn, |()| Passage::Stalls)
     }
@@ -312,12 +320,13 @@ impl Kernel {
         true
     }
 
-    fn draw_at_breakpoint(&mut self, runner: Runner, address: u64, r14: u64) -> Option<Stall> {
+    fn draw_at_breakpoint(&mut self, counts: ThreadCount, address: u64, r14: u64) -> Option<Stall> {
         // The requests to a server wake its threads at any time.
         let kind = self.threads.process().breakpoints.borrow_mut().drawn_at(address)?.kind();
         let now = self.clock.now();
         let is_server = !self.recorder.is_command() && kind != PointKind::Dispatch;
-        let has_effect = is_server || self.threads.has_rival_by(now + max_stall_ns(kind));
+        let has_effect = is_server
+            || self.threads.has_rival_of(self.threads.thread_id(), now + max_stall_ns(kind));
 
         // Each test renews the dispatches, and its runner would otherwise use up all their passes, at ten times the cost of the test.
         let is_idle = |watch: &Watch| !watch.is_in_test || self.threads.is_alone();
@@ -334,27 +343,31 @@ impl Kernel {
         }
 
         let passes = &mut thread.position.passes;
-        let counted =
-            passes.count(address, breakpoint.batch).filter(|_| has_effect && !odds.is_quiet(now));
+        let counted = passes
+            .count(address, breakpoint.batch)
+            .filter(|_| has_effect && !odds.has_exclusive_stall(now));
         let stall = counted.and_then(|(after_calls, pass)| {
             let passed = Pass {
                 address,
                 number: pass,
                 weight: breakpoint.weight(),
                 code: breakpoint.code(),
-                kind: Some(kind),
+                kind: PlaceKind::Point(kind),
                 goroutine: breakpoint.is_in_goroutine().then_some(r14),
             };
-            let Draw { length_us, .. } = odds.draw_at_instruction(&mut passes.share, &passed)?;
+            let Draw { length_us, .. } = odds.draw_at_place(&mut passes.in_epoch, &passed)?;
 
             passes.awaits_handover |= kind == PointKind::Dispatch;
             breakpoint.prolong();
+            if odds.repeats_at(address) {
+                breakpoint.keep();
+            }
             odds.note_stall(length_us, now);
             Some(Stall {
-                thread: Some(runner.number),
+                thread: Some(counts.number),
                 place: breakpoint.place(),
                 after_calls,
-                pass,
+                pass: Occurrence::Nth(pass),
                 length_us,
             })
         });
@@ -365,12 +378,12 @@ impl Kernel {
 
     /// Handles the stop of the current thread at the address in one of its debug registers. Returns whether it stalls.
     pub(super) fn pass_generated(&mut self, address: u64) -> bool {
-        let runner = self.runner();
+        let counts = self.thread_count();
         let stall = if self.threads.stalls.are_drawn {
-            self.draw_in_generated(runner, address)
+            self.draw_in_generated(counts, address)
         } else {
             let is_here = |place: &Place| matches!(place, Place::Generated { address: own, .. } if *own == address);
-            self.threads.stalls.listed.pass(runner, is_here)
+            self.threads.stalls.listed.pass(counts, is_here)
         };
         let Some(stall) = stall else { return false };
 
@@ -381,7 +394,7 @@ impl Kernel {
         true
     }
 
-    fn draw_in_generated(&mut self, runner: Runner, address: u64) -> Option<Stall> {
+    fn draw_in_generated(&mut self, counts: ThreadCount, address: u64) -> Option<Stall> {
         let (thread, _, stalls) = self.threads.with_stalls();
         let odds = &mut stalls.odds;
         let position = &mut thread.position;
@@ -409,22 +422,22 @@ impl Kernel {
             number: passes.of_generated[register],
             weight,
             code: GENERATED_CODE,
-            kind: None,
+            kind: PlaceKind::Generated,
             goroutine: None,
         };
-        let Draw { length_us, steps } = odds.draw_at_instruction(&mut passes.share, &passed)?;
+        let Draw { length_us, steps } = odds.draw_at_place(&mut passes.in_epoch, &passed)?;
         odds.count_passes(steps);
 
         Some(Stall {
-            thread: Some(runner.number),
+            thread: Some(counts.number),
             place: Place::Generated { address, steps },
             after_calls: passes.generated_since,
-            pass: passes.of_generated[register],
+            pass: Occurrence::Nth(passes.of_generated[register]),
             length_us,
         })
     }
 
-    fn stall(&mut self, stall: Stall) {
+    pub(super) fn stall(&mut self, stall: Stall) {
         if let Some(length_us) = self.pass_moment(Moment::Instruction) {
             return self.delay_thread(Stall { length_us, ..stall });
         }
@@ -442,6 +455,15 @@ impl Kernel {
     }
 
     fn stall_and_record(&mut self, stall: Stall) {
+        // A list repeats the run only if it reaches this very pass, in this thread, with its counts.
+        let counts = self.thread_count();
+        assert!(matches!(stall.pass, Occurrence::Nth(1..)), "a run records single passes");
+        assert!(
+            stall.thread.is_none_or(|thread| thread == counts.number),
+            "it is of another thread"
+        );
+        assert!(stall.after_calls <= counts.calls, "its count of passes has not begun");
+
         let is_explained = self.threads.stalls.explanation.is_some();
         self.delay_at(&stall.place, stall.length_us, is_explained);
         self.recorder.record_stall(stall);
@@ -457,7 +479,7 @@ impl Kernel {
         let instruction = self.threads.thread().tracee.call().instruction;
         self.recorder.hash([instruction, length].as_bytes());
 
-        self.trace_stall(place, length_us, is_explained);
+        self.trace_stall(self.threads.thread_id(), place, length_us, is_explained);
         self.note_span(self.threads.thread_id(), self.clock.now()..self.clock.now() + length, true);
         self.threads.stall(&mut self.clock, length);
     }

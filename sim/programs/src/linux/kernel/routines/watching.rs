@@ -35,7 +35,8 @@ impl Kernel {
     /// Starts the counts of a test, and gives it random numbers that do not depend on the tests before it.
     pub(crate) fn begin_test(&mut self, entropy: u64) {
         self.entropy.reseed(entropy);
-        self.threads.stalls.odds.begin_epoch();
+        self.threads.stalls.odds.begin_test();
+        self.threads.stalls.lines.begin_test();
         self.threads.expire_times();
         self.watch.as_mut().expect("the run is watched").is_in_test = true;
     }

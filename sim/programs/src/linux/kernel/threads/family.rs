@@ -93,7 +93,7 @@ impl Threads {
         }
 
         self.stalls.odds.count_thread();
-        self.thread().position.passes.share.parent_epoch = self.stalls.odds.epoch;
+        self.thread().position.passes.in_epoch.parent_epoch = self.stalls.odds.epoch;
 
         let mut attributes = self.thread().attributes.clone();
         if attributes.policy & SCHED_RESET_ON_FORK != 0 {

@@ -80,13 +80,13 @@ impl Threads {
         true
     }
 
-    /// Returns whether a thread other than the current one is runnable, or will be by some uptime.
-    pub(crate) fn has_rival_by(&self, uptime: u64) -> bool {
+    /// Returns whether a thread other than this one is runnable, or will be by some uptime.
+    pub(crate) fn has_rival_of(&self, own: Id, uptime: u64) -> bool {
         let is_due = |thread: &Thread| {
             thread.is_runnable()
                 || thread.progress.deadline.is_some_and(|deadline| deadline <= uptime)
         };
-        self.threads.iter().any(|(id, thread)| *id != self.current && is_due(thread))
+        self.threads.iter().any(|(id, thread)| *id != own && is_due(thread))
     }
 
     /// Lets every other runnable thread go first.
@@ -299,8 +299,13 @@ impl Threads {
 
     /// Keeps the current thread from running its own code for some nanoseconds.
     pub(crate) fn delay(&mut self, clock: &mut Clock, duration: u64) {
+        self.delay_thread(self.current, clock, duration);
+    }
+
+    /// Like [`delay`](Self::delay), for a thread that is not in a call.
+    pub(crate) fn delay_thread(&mut self, id: Id, clock: &mut Clock, duration: u64) {
         let deadline = clock.wake_at(clock.now() + duration);
-        let thread = self.thread();
+        let thread = self.thread_mut(id);
         thread.progress = Progress { deadline: Some(deadline), ..Progress::default() };
         thread.state = State::Parked(Wait::Preempted);
     }

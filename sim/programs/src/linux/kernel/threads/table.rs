@@ -97,13 +97,21 @@ impl Threads {
             repetition: Repetition::default(),
             stalled_until: 0,
             calls_in_stall: 0,
-            stalls: Stalls::new(launch.scheduler_seed, launch.has_breakpoints),
+            stalls: Stalls::new(launch),
             known_loops: KnownLoops::default(),
             cores: launch.cores,
             credentials: container
                 .map_or_else(Credentials::of_host, |it| Credentials::of_container(&it.user)),
             launcher: if container.is_some() { 0 } else { INIT_ID },
         }
+    }
+
+    pub(crate) fn thread_mut(&mut self, id: Id) -> &mut Thread {
+        self.thread_with_stalls(id).0
+    }
+
+    pub(crate) fn thread_with_stalls(&mut self, id: Id) -> (&mut Thread, &mut Stalls) {
+        (self.threads.get_mut(&id).expect("the thread exists"), &mut self.stalls)
     }
 
     pub(crate) fn reseed(&mut self, seed: u64) {
@@ -120,6 +128,7 @@ impl Threads {
     /// Makes all further choices, and the counts that identify a stall, independent of the calls so far.
     pub(crate) fn restart_counts(&mut self) {
         self.reseed(self.choices.seed());
+        self.stalls.lines.restart_counts();
         for thread in self.threads.values_mut() {
             thread.position.calls = 0;
         }

@@ -93,6 +93,10 @@ pub(crate) fn clone(
         child.tracee.write(id_in_child.address(), id.as_bytes())?;
     }
 
+    if flags.contains(CloneFlags::THREAD) {
+        kernel.add_thread_to_runtimes(id);
+    }
+
     // The child's `execve` or its end finishes a vfork.
     if flags.contains(CloneFlags::VFORK) { Ok(Reply::Park(Wait::Vfork(id))) } else { value(id) }
 }

@@ -6,7 +6,7 @@ use std::{
     rc::Rc,
 };
 
-use super::odds::{Odds, SMALL_GROUP};
+use super::{odds::Odds, strategy::SMALL_GROUP};
 use crate::{
     linux::{
         code::{Group, Point, PointKind, is_runtime_library},
@@ -17,17 +17,23 @@ use crate::{
 
 /// A group that is armed entirely is small, so its breakpoints may last this many times as long.
 const SMALL_GROUP_FACTOR: u64 = 6;
-/// The passes after which a dispatch is spent, those of an atomic in a dense seed, and those of any after a stall.
+/// Another breakpoint lasts one pass, or up to 32. Most of its chance of a stall is in the first few.
+const MAX_LIMIT_DOUBLINGS: u32 = 5;
+/// The passes after which a dispatch is spent. Each is at another place of the interpreted code, so all have the same worth.
 const DISPATCH_LIMIT: u64 = 64;
+/// Those of an atomic instruction in a dense seed. A lock-free algorithm needs several threads in several rounds.
 const DENSE_ATOMIC_FACTOR: u64 = 6;
+/// Those of any breakpoint after a stall, so that a few further threads can stall in the same window.
 const MIN_LIMIT_AFTER_STALL: u64 = 4;
-/// The distance, in points, within which a spent breakpoint moves. The code around it is known to run.
+/// The distance, in points, within which a spent breakpoint moves. That is about one function, which is known to run.
 const NEIGHBORHOOD: usize = 48;
-/// The number of spent breakpoints that an epoch replaces, and that of the fresh ones which it adds to a group.
+/// The number of spent breakpoints that an epoch replaces. Most of them are reached, so this sets the cost of an epoch.
 const SUCCESSORS_PER_EPOCH: usize = 128;
+/// The number of fresh ones that it adds to a group, so that code far from all earlier ones is reached in time.
 const FRESH_PER_EPOCH: usize = 8;
+/// It bounds the memory, and the cost of a fork.
 const MAX_BREAKPOINTS: usize = 1 << 16;
-/// The number of addresses in generated code that a process remembers.
+/// The number of addresses in generated code that a process remembers. Old ones must give way, because a compiler replaces their code.
 const MAX_RETURNS: usize = 512;
 
 /// A point of a mapped module.
@@ -113,6 +119,10 @@ impl Breakpoint {
 
 #[derive(Clone, Default)]
 pub(crate) struct Breakpoints {
+    /// Whether the process reports its source lines, and whether it has been searched for a runtime that can.
+    pub(crate) has_line_tracer: bool,
+    pub(crate) is_searched: bool,
+
     modules: Vec<Rc<Module>>,
     pub(crate) generated: Vec<Range<u64>>,
     /// Whether those two are complete.
@@ -230,7 +240,13 @@ impl Breakpoints {
     pub(crate) fn enter_period(&mut self, tracee: &Tracee, period: u64) {
         if self.period != period {
             self.disarm(tracee, |_| true);
-            *self = Self { period, changed: std::mem::take(&mut self.changed), ..Self::default() };
+            *self = Self {
+                has_line_tracer: self.has_line_tracer,
+                is_searched: self.is_searched,
+                changed: std::mem::take(&mut self.changed),
+                period,
+                ..Self::default()
+            };
         }
     }
 
@@ -290,12 +306,12 @@ impl Breakpoints {
 
         // Generated code may appear without a call that stops.
         if !self.is_current || !self.generated.is_empty() || self.epoch.is_power_of_two() {
-            for module in self.read_code(tracee, executable, odds.has_runtime) {
+            for module in self.read_code(tracee, executable, odds.strategy.has_runtime) {
                 draw_samples(&module, usize::MAX, odds, &mut samples);
             }
         }
 
-        if odds.prefers_managed_code && self.is_managed() {
+        if odds.strategy.prefers_managed_code && self.is_managed() {
             samples.retain(|sample| sample.group.kind == PointKind::Dispatch);
             self.keep_only_dispatches(tracee);
         }
@@ -348,8 +364,10 @@ impl Breakpoints {
             };
             let limit = match sample.group.kind {
                 PointKind::Dispatch => DISPATCH_LIMIT,
-                PointKind::Atomic if odds.is_dense() => DENSE_ATOMIC_FACTOR * factor,
-                PointKind::Plain | PointKind::Atomic => factor * odds.draw_pass_limit(),
+                PointKind::Atomic if odds.strategy.is_dense() => DENSE_ATOMIC_FACTOR * factor,
+                PointKind::Plain | PointKind::Atomic => {
+                    factor * odds.draw_pass_limit(MAX_LIMIT_DOUBLINGS)
+                }
             };
             instructions.push((address, sample.points()[sample.index].first_byte));
             self.drawn.insert(address, Breakpoint { sample, batch: self.batch, passes: 0, limit });
@@ -391,7 +409,7 @@ fn draw_samples(module: &Rc<Module>, max_count: usize, odds: &mut Odds, samples:
     for group in Group::all() {
         let sample = |index| Sample { module: module.clone(), group, index, earlier_passes: 0 };
         let size = module.analysis.points(group).len();
-        let count = odds.sample_size(size, sample(0).is_runtime()).min(max_count);
+        let count = odds.strategy.sample_size(size, sample(0).is_runtime()).min(max_count);
 
         // One point of each of `count` equal parts.
         for part in 0..count {

@@ -2,14 +2,32 @@
 
 use std::collections::BTreeMap;
 
+use super::variables::Window;
 use crate::linux::abi::Id;
 
 #[derive(Default)]
 pub(crate) struct Explanation {
-    /// For each stalled thread, the others that have run meanwhile, with the place that each has reached.
-    pub(crate) overtakers: BTreeMap<Id, BTreeMap<Id, String>>,
+    /// By stalled thread.
+    pub(crate) intervals: BTreeMap<Id, Interval>,
     /// Whether the run has no stall, so that only its switches can explain it.
     pub(crate) has_switches: bool,
     /// The latest thread that has run its own code.
     pub(crate) last_runner: Option<Id>,
+}
+
+/// What other threads have done during one stall.
+#[derive(Default)]
+pub(crate) struct Interval {
+    /// The threads that have run, with the place that each has reached.
+    pub(crate) overtakers: BTreeMap<Id, String>,
+    pub(crate) conflict: Option<Conflict>,
+    /// For a stall at a line: the names around it, and the score of the conflict so far.
+    pub(crate) window: Option<(Window, u32)>,
+}
+
+/// The second half of a race: another thread's use of the data that the stalled one uses.
+pub(crate) struct Conflict {
+    pub(crate) thread: Id,
+    /// The lines of the report, of which the first begins with `meanwhile`.
+    pub(crate) lines: Vec<String>,
 }

@@ -1,6 +1,6 @@
-//! The stalls that a scenario or a file lists. Each strikes once.
+//! The stalls that a scenario or a file lists.
 
-use crate::supervision::stall::{Place, Stall};
+use crate::supervision::stall::{Occurrence, Place, Stall};
 
 struct Entry {
     stall: Stall,
@@ -8,16 +8,23 @@ struct Entry {
 }
 
 impl Entry {
-    fn awaits(&self, runner: Runner) -> bool {
-        self.passes < self.stall.pass
-            && self.stall.thread.is_none_or(|thread| thread == runner.number)
-            && runner.calls >= self.stall.after_calls
+    fn awaits(&self, thread: ThreadCount) -> bool {
+        !self.stall.is_at_line()
+            && self.passes < self.stall.pass.last()
+            && self.stall.thread.is_none_or(|number| number == thread.number)
+            && thread.calls >= self.stall.after_calls
+    }
+
+    /// Returns the stall at one pass, if it has one there. A run records that, and not all of them.
+    fn at(&self, pass: u64) -> Option<Stall> {
+        let single = || Stall { pass: Occurrence::Nth(pass), ..self.stall.clone() };
+        self.stall.pass.includes(pass).then(single)
     }
 }
 
-/// A thread, as a stall identifies it.
+/// The counts by which a stall identifies a thread, and its progress.
 #[derive(Clone, Copy)]
-pub(crate) struct Runner {
+pub(crate) struct ThreadCount {
     pub(crate) number: u64,
     pub(crate) calls: u64,
 }
@@ -44,25 +51,61 @@ impl ListedStalls {
     }
 
     /// Iterates over the places at which a thread's passes count.
-    pub(crate) fn awaited(&self, runner: Runner) -> impl Iterator<Item = &Place> {
-        self.0.iter().filter(move |entry| entry.awaits(runner)).map(|entry| &entry.stall.place)
+    pub(crate) fn awaited(&self, thread: ThreadCount) -> impl Iterator<Item = &Place> {
+        self.0.iter().filter(move |entry| entry.awaits(thread)).map(|entry| &entry.stall.place)
     }
 
     /// Counts a thread's pass of a place, and returns the stall that is due there, if any.
     pub(crate) fn pass(
         &mut self,
-        runner: Runner,
+        thread: ThreadCount,
         is_here: impl Fn(&Place) -> bool,
     ) -> Option<Stall> {
         let mut due = None;
         for entry in &mut self.0 {
-            if entry.awaits(runner) && is_here(&entry.stall.place) {
+            if entry.awaits(thread) && is_here(&entry.stall.place) {
                 entry.passes += 1;
-                if entry.passes == entry.stall.pass {
-                    due = Some(entry.stall.clone());
-                }
+                due = entry.at(entry.passes).or(due);
             }
         }
         due
+    }
+
+    /// Returns the stall that is due at a pass of a source line, if any. Those passes are counted in every run.
+    pub(crate) fn at_line(&self, place: &Place, pass: u64) -> Option<Stall> {
+        self.0
+            .iter()
+            .rev()
+            .filter(|entry| entry.stall.place == *place)
+            .find_map(|entry| entry.at(pass))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::supervision::stall::MAX_REPETITIONS;
+
+    /// Returns the passes, of two threads in turn, at which a stall is due.
+    fn due_passes(line: &str) -> Vec<u64> {
+        let mut listed = ListedStalls::default();
+        listed.replace(&[line.parse().unwrap()]);
+        let is_due = |pass: &u64| {
+            let thread = ThreadCount { number: pass % 2, calls: *pass };
+            listed.pass(thread, |_| true).is_some()
+        };
+        (1..1_000).filter(is_due).collect()
+    }
+
+    #[test]
+    fn stall_counts_only_the_passes_of_its_thread_after_its_calls() {
+        assert_eq!(due_passes("call=read pass=3 us=1"), [3]);
+        assert_eq!(due_passes("thread=0 call=read pass=3 us=1"), [6]);
+        assert_eq!(due_passes("thread=0 call=read after_calls=10 pass=3 us=1"), [14]);
+    }
+
+    #[test]
+    fn stall_at_every_pass_ends_at_its_limit() {
+        assert_eq!(due_passes("call=read pass=every us=1"), Vec::from_iter(1..=MAX_REPETITIONS));
     }
 }

@@ -10,8 +10,11 @@
 pub(crate) mod breakpoints;
 pub(crate) mod delays;
 pub(crate) mod explanation;
+pub(crate) mod lines;
 pub(crate) mod listed;
 pub(crate) mod odds;
 pub(crate) mod passes;
 pub(crate) mod sites;
 pub(crate) mod source;
+mod strategy;
+pub(crate) mod variables;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::odds::Share;
-use crate::linux::platform::DebugRegisters;
+use super::{lines::RecentLines, odds::EpochCounts};
+use crate::{linux::platform::DebugRegisters, supervision::stall::Stall};
 
 /// The call that a thread has just ended.
 #[derive(Clone, Copy)]
@@ -39,6 +39,9 @@ pub(crate) struct Position {
     /// The breakpoint whose pass has been counted, and whose instruction is next.
     pub(crate) at_breakpoint: Option<u64>,
     pub(crate) debug_registers: DebugRegisters,
+    pub(crate) recent_lines: RecentLines,
+    /// The stall at its latest line, until the thread has released its interpreter's lock for that.
+    pub(crate) due_stall: Option<Stall>,
     pub(crate) passes: Passes,
 }
 
@@ -52,12 +55,22 @@ impl Default for Position {
             has_run: false,
             at_breakpoint: None,
             debug_registers: DebugRegisters::default(),
+            recent_lines: RecentLines::default(),
+            due_stall: None,
             passes: Passes::default(),
         }
     }
 }
 
 impl Position {
+    /// Drops the counts of an earlier period.
+    pub(crate) fn enter_period(&mut self, period: u64) {
+        if self.passes.period != period {
+            self.passes = Passes { period, first_call: self.calls, ..Passes::default() };
+            self.debug_registers = DebugRegisters::default();
+        }
+    }
+
     /// Drops all that refers to the code of the previous program.
     pub(crate) fn enter_program(&mut self) {
         self.at_breakpoint = None;
@@ -74,6 +87,8 @@ pub(crate) struct Passes {
     /// The number of its calls at the start of the period, and the counts since then by their names.
     pub(crate) first_call: u64,
     pub(crate) of_calls: BTreeMap<String, u64>,
+    /// By the hash of a source line.
+    pub(crate) of_lines: BTreeMap<u64, u64>,
 
     /// For each batch of breakpoints that it has met, the number of its calls from which it has missed no pass of them.
     batches: Vec<(u64, u64)>,
@@ -88,18 +103,16 @@ pub(crate) struct Passes {
     pub(crate) outermost_frame: u64,
     /// Whether it has stalled in an interpreter, and has yet to wait for the lock that it then hands over.
     pub(crate) awaits_handover: bool,
-    pub(crate) share: Share,
+    pub(crate) in_epoch: EpochCounts,
 }
 
 impl Passes {
-    pub(crate) fn new(period: u64, calls: u64) -> Self {
-        Self { period, first_call: calls, ..Self::default() }
-    }
-
     /// Notes that the thread leaves a call, with all breakpoints up to this batch in place. Returns whether the batch is new to it.
     pub(crate) fn meet(&mut self, batch: u64, calls: u64) -> bool {
         let is_new = self.batches.last().is_none_or(|(last, _)| *last < batch);
         if is_new {
+            let is_in_order = self.batches.last().is_none_or(|(_, earlier)| *earlier <= calls);
+            assert!(is_in_order, "a stall is identified by a count of calls, which must not fall");
             self.batches.push((batch, calls));
         }
         is_new

@@ -1,15 +1,17 @@
 //! The state of a node's stalls.
 
 use super::{
-    delays::Delays, explanation::Explanation, listed::ListedStalls, odds::Odds, sites::Sites,
+    delays::Delays, explanation::Explanation, lines::Lines, listed::ListedStalls, odds::Odds,
+    sites::Sites,
 };
-use crate::supervision::stall::Stalling;
+use crate::supervision::{Launch, stall::Stalling};
 
 pub(crate) struct Stalls {
     /// Whether the seed draws them. Otherwise there are only the listed ones.
     pub(crate) are_drawn: bool,
     pub(crate) odds: Odds,
     pub(crate) listed: ListedStalls,
+    pub(crate) lines: Lines,
     pub(crate) sites: Sites,
     pub(crate) delays: Option<Delays>,
     /// While only the choice of an instruction needs a sample of breakpoints: its seed, and the node's own odds.
@@ -23,11 +25,13 @@ pub(crate) struct Stalls {
 }
 
 impl Stalls {
-    pub(in crate::linux::kernel::threads) fn new(seed: u64, has_breakpoints: bool) -> Self {
+    pub(in crate::linux::kernel::threads) fn new(launch: &Launch) -> Self {
+        let has_breakpoints = launch.has_breakpoints;
         Self {
             are_drawn: false,
-            odds: Odds::new(seed),
+            odds: Odds::new(launch.scheduler_seed),
             listed: ListedStalls::default(),
+            lines: Lines::new(has_breakpoints && launch.traces_lines),
             sites: Sites::default(),
             delays: None,
             lone_choice: None,

@@ -1,0 +1,17 @@
+//! Machine code, whose places get breakpoints and whose stacks have unwinding tables.
+
+use super::Runtime;
+use crate::linux::{abi::Id, code::Frame, kernel::state::Kernel};
+
+pub(super) struct Compiled;
+
+impl Runtime for Compiled {
+    fn arm(&self, kernel: &mut Kernel) {
+        kernel.prepare_breakpoints();
+    }
+
+    fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame> {
+        let executable = &kernel.process_of(thread).memory.program().executable;
+        kernel.existing_thread(thread).tracee.backtrace(executable)
+    }
+}

@@ -1,0 +1,126 @@
+//! The descriptions of where a thread is, in the user's own lines. They only read, so an explained run is the same as any other.
+
+use harness::{guest::ROOT, low_level::text::one_line};
+
+use super::runtimes::RUNTIMES;
+use crate::linux::{
+    abi::Id,
+    code::{Frame, Origin, SourceLine},
+    kernel::{
+        fs::location::Location,
+        state::Kernel,
+        threads::{process::Process, thread::Thread},
+    },
+    platform::read_source_file,
+};
+
+/// A larger file is generated, and its lines are not quoted.
+const MAX_SOURCE_BYTES: u64 = 4 << 20;
+/// A quoted line then fits on a screen.
+const MAX_QUOTED_CHARS: usize = 100;
+
+/// Returns the frames of the user's code: those with source lines if there are any, and all if every one is the runtime's.
+pub(super) fn own_frames(frames: &[Frame]) -> Vec<&Frame> {
+    let filters: [fn(&&Frame) -> bool; 3] = [
+        |frame| !frame.is_runtime() && frame.line().is_some(),
+        |frame| !frame.is_runtime(),
+        |_| true,
+    ];
+    let mut choices =
+        filters.into_iter().map(|filter| frames.iter().filter(filter).collect::<Vec<_>>());
+    choices.find(|own| !own.is_empty()).unwrap_or_default()
+}
+
+/// Returns the innermost frame of the user's code with the line of its caller, because that frame may be a small helper's.
+pub(super) fn with_caller(frames: &[Frame]) -> String {
+    match own_frames(frames)[..] {
+        [] => String::new(),
+        [frame, caller, ..] if caller.line().is_some() => {
+            format!(" {frame}, called from {}", caller.short_position())
+        }
+        [frame, ..] => format!(" {frame}"),
+    }
+}
+
+/// Returns the line of a report that shows a line of source, unless that is blank.
+pub(super) fn quoted(text: &str) -> Option<String> {
+    let text = text.trim();
+    let shown: String = text.chars().take(MAX_QUOTED_CHARS).collect();
+    let ellipsis = if shown.len() < text.len() { "…" } else { "" };
+    (!text.is_empty()).then(|| format!("  | {}{ellipsis}", one_line(&shown.replace('\t', " "))))
+}
+
+impl Kernel {
+    pub(super) fn existing_thread(&self, id: Id) -> &Thread {
+        self.threads.find_thread(id).expect("the thread exists")
+    }
+
+    pub(super) fn process_of(&self, id: Id) -> &Process {
+        let process = self.existing_thread(id).process();
+        self.threads.find_process(process).expect("a thread has a process")
+    }
+
+    pub(super) fn thread_label(&self, id: Id) -> String {
+        match self.existing_thread(id).attributes.chosen_name() {
+            Some(name) => format!("thread {id} ({})", name.escape_debug()),
+            None => format!("thread {id}"),
+        }
+    }
+
+    /// Returns the frames of a thread, from the innermost, in the highest language that it runs.
+    pub(super) fn stack(&self, id: Id) -> Vec<Frame> {
+        let mut stacks = RUNTIMES.iter().map(|runtime| runtime.stack(self, id));
+        stacks.find(|frames| !frames.is_empty()).unwrap_or_default()
+    }
+
+    /// Returns a thread's innermost frame of the user's code, such as ` in flush at store.c:14`.
+    pub(super) fn whereabouts(&self, id: Id) -> String {
+        own_frames(&self.stack(id)).first().map(|frame| format!(" {frame}")).unwrap_or_default()
+    }
+
+    /// Returns the lines that follow [`with_caller`]: the source text, and the project's outermost frame if that is a further one. In
+    /// the thread of a test, that is the test itself.
+    pub(super) fn quote_stack(&self, frames: &[Frame]) -> Vec<String> {
+        let own = own_frames(frames);
+        let mut lines = Vec::from_iter(own.first().and_then(|frame| self.quote(frame)));
+
+        let is_project =
+            |frame: &&&Frame| frame.origin == Origin::Project && frame.line().is_some();
+        lines.extend(
+            own.iter()
+                .skip(2)
+                .rfind(is_project)
+                .map(|frame| format!("  reached from {}", frame.short_form())),
+        );
+        lines
+    }
+
+    /// Returns the text of a frame's line, if its source is at hand.
+    pub(super) fn quote(&self, frame: &Frame) -> Option<String> {
+        let SourceLine { file, number } = frame.line().filter(|_| !frame.is_runtime())?;
+        let source = self.read_source(file)?;
+        quoted(source.lines().nth((*number as usize).checked_sub(1)?)?)
+    }
+
+    /// Reads a source file as the program would find it, or else from the host, on which it may have been compiled.
+    pub(super) fn read_source(&self, file: &str) -> Option<String> {
+        let path = if file.starts_with('/') { file.into() } else { format!("{ROOT}/{file}") };
+        let of_node = match self.namespace.location_of(&path) {
+            Location::Own(own) => own.volume.open(&own.path).ok().and_then(|inode| {
+                let length = inode.length().ok().filter(|length| *length <= MAX_SOURCE_BYTES)?;
+                let mut bytes = vec![0; length as usize];
+                inode.read_at(0, &mut bytes).ok().map(|_| bytes)
+            }),
+            Location::Host(_) | Location::System(_) => None,
+        };
+
+        // The paths of an image are not those of the host.
+        let of_host = || {
+            let real =
+                self.namespace.mounts().is_none().then(|| self.namespace.aliases().real(file))?;
+            read_source_file(&real, MAX_SOURCE_BYTES)
+        };
+        let text = String::from_utf8_lossy(&of_node.or_else(of_host)?).into_owned();
+        Some(text.trim_start_matches('\u{feff}').into())
+    }
+}

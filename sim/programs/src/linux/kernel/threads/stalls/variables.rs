@@ -1,0 +1,164 @@
+//! The variables that lines of Python or Java name, by which the two halves of a race are matched.
+//!
+//! A tracer sees lines, and not the objects that they use. So two lines count as using one variable if they spell the same name.
+
+use std::collections::BTreeMap;
+
+/// The keywords and the commonest built-in names of both languages.
+const RESERVED: &str = "False None True and as assert async await boolean break case catch class cls continue def del do double elif else \
+    except false final finally float for from if import in instanceof int is isinstance lambda len long new nonlocal global not null or pass \
+    print raise range return self static str super switch synchronized this throw true try var void while with yield";
+
+/// The use of a name on a line, from the weakest sign of a race.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Usage {
+    /// It is the name of a function or a method.
+    Call,
+    Read,
+    /// One of its methods is called, which may change it.
+    Receiver,
+    Write,
+}
+
+fn is_word(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
+}
+
+/// Returns a line without its comment, and without the contents of its strings.
+fn code_of(text: &str) -> String {
+    let mut code = String::new();
+    let mut quote = None;
+    let mut letters = text.chars();
+    while let Some(letter) = letters.next() {
+        match (quote, letter) {
+            (Some(_), '\\') => _ = letters.next(),
+            (Some(open), _) => quote = (letter != open).then_some(open),
+            (None, '"' | '\'') => quote = Some(letter),
+            (None, '#') => break,
+            (None, '/') if letters.as_str().starts_with("/ ") => break,
+            (None, _) => code.push(letter),
+        }
+    }
+    code
+}
+
+/// Classifies a name by the code that follows it.
+fn usage_before(rest: &str) -> Usage {
+    // An element of a collection stands for the collection.
+    let rest = match rest.strip_prefix('[').and_then(|inner| inner.split_once(']')) {
+        Some((_, after)) => after,
+        None => rest,
+    };
+    let rest = rest.trim_start();
+    let after_operator = rest.strip_prefix(['+', '-', '*', '/', '|', '&', '^']).unwrap_or(rest);
+
+    let is_assigned = after_operator.starts_with('=') && !after_operator.starts_with("==");
+    if is_assigned || rest.starts_with("++") || rest.starts_with("--") {
+        Usage::Write
+    } else if rest.starts_with('(') {
+        Usage::Call
+    } else if rest
+        .strip_prefix('.')
+        .is_some_and(|method| method.trim_start_matches(is_word).starts_with('('))
+    {
+        Usage::Receiver
+    } else {
+        Usage::Read
+    }
+}
+
+/// Returns the names on a line, each with its strongest use.
+pub(crate) fn names_in(text: &str) -> BTreeMap<String, Usage> {
+    let code = code_of(text);
+    let mut names = BTreeMap::new();
+    let mut rest = code.as_str();
+    while let Some(start) = rest.find(is_word) {
+        let length = rest[start..].find(|letter| !is_word(letter)).unwrap_or(rest.len() - start);
+        let name = &rest[start..start + length];
+        rest = &rest[start + length..];
+
+        let is_reserved = RESERVED.split_whitespace().any(|word| word == name);
+        if !is_reserved && !name.starts_with(|letter: char| letter.is_numeric()) {
+            let usage = names.entry(name.to_owned()).or_insert(Usage::Call);
+            *usage = usage_before(rest).max(*usage);
+        }
+    }
+    names
+}
+
+/// Returns whether a line of Python may call a function or wait, which is where CPython lets another thread take its lock.
+pub(crate) fn may_call(text: &str) -> bool {
+    let code = code_of(text);
+    let mut words = code.split(|letter| !is_word(letter));
+    code.contains('(')
+        || words.any(|word| ["with", "for", "await", "yield", "import"].contains(&word))
+}
+
+/// The names around the line before which a thread stalls, each with its weight and its strongest use.
+#[derive(Default)]
+pub(crate) struct Window(BTreeMap<String, (u32, Usage)>);
+
+impl Window {
+    /// Adds a line. A name that is used both before and after the stall is the likeliest subject of a race, so weights add up.
+    pub(crate) fn add(&mut self, text: &str, weight: u32) {
+        for (name, usage) in names_in(text) {
+            let (total, strongest) = self.0.entry(name).or_insert((0, usage));
+            *total += weight;
+            *strongest = usage.max(*strongest);
+        }
+    }
+
+    /// Returns how likely another thread's line is the other half of the race, and the name that shows that best.
+    pub(crate) fn compare(&self, text: &str) -> Option<(u32, String)> {
+        let score = |(name, usage): (String, Usage)| {
+            let (weight, own) = *self.0.get(&name)?;
+            let factor = match (usage, own) {
+                (Usage::Call, _) | (_, Usage::Call) => return None,
+                (Usage::Write, _) => 4,
+                (Usage::Receiver, _) | (Usage::Read, Usage::Write) => 3,
+                (Usage::Read, Usage::Receiver) => 2,
+                (Usage::Read, Usage::Read) => 1,
+            };
+            Some((weight * factor, name))
+        };
+        names_in(text).into_iter().filter_map(score).max()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_have_their_uses_without_keywords_strings_or_comments() {
+        let names = names_in(r#"self.free[key] += pool.take("a \" b", size == 3)  # c = 1"#);
+        let expected = [
+            ("free", Usage::Write),
+            ("key", Usage::Read),
+            ("pool", Usage::Receiver),
+            ("size", Usage::Read),
+            ("take", Usage::Call),
+        ];
+        assert_eq!(names, expected.map(|(name, usage)| (name.to_owned(), usage)).into());
+    }
+
+    #[test]
+    fn write_to_the_checked_variable_outranks_its_read() {
+        let mut window = Window::default();
+        window.add("if (!closed) {", 2);
+        window.add("log.add(entry);", 3);
+
+        let [write, read, other] = ["closed = true;", "return closed;", "queue.add(item);"]
+            .map(|text| window.compare(text));
+        assert_eq!(write.as_ref().unwrap().1, "closed");
+        assert!(write > read, "{write:?} {read:?}");
+        assert_eq!(other, None);
+    }
+
+    #[test]
+    fn only_a_call_or_a_wait_lets_the_lock_change_hands() {
+        assert!(may_call("with lock:"));
+        assert!(may_call("total = add(total)"));
+        assert!(!may_call("self.total = before + 1  # see add()"));
+    }
+}
