@@ -19,8 +19,11 @@ use super::{
     survey::{ClockProfile, MAX_SHARED_COST, Survey, TestProfile},
 };
 use crate::{
-    exec::runner::interface::{Order, Selection, Tests},
-    supervision::stall::{DelayKind, Moments},
+    exec::{
+        runner::interface::{Order, Selection, Tests},
+        schedule::UNTRACED_INTERVAL,
+    },
+    supervision::stall::{DelayKind, Moments, Stalling},
 };
 
 /// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.
@@ -197,6 +200,12 @@ impl Source<'_> {
 
     /// Draws the plan with a number in a lane. `position` is that of the lane.
     pub(super) fn plan(&self, lane: &Lane, position: usize, number: u64) -> Plan {
+        let plan = self.untraced_plan(lane, position, number);
+        let is_traced = number % UNTRACED_INTERVAL != UNTRACED_INTERVAL - 1;
+        Plan { traces_lines: is_traced && plan.stalling() == Stalling::Drawn, ..plan }
+    }
+
+    fn untraced_plan(&self, lane: &Lane, position: usize, number: u64) -> Plan {
         let options = self.options;
         let seed = derive(options.seed, &format!("{position} {number}"));
         let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());

@@ -22,6 +22,9 @@ pub(super) struct Plan {
     pub(super) threads: u32,
     /// The seed of the random numbers.
     pub(super) entropy: u32,
+    /// Whether Python and Java report their source lines. That changes the run, so a plan without stalls never has it.
+    #[serde(default)]
+    pub(super) traces_lines: bool,
     pub(super) stalls: Stalls,
     pub(super) selection: Selection,
     pub(super) clock: Clock,
@@ -108,6 +111,7 @@ impl Plan {
         Self {
             threads: 0,
             entropy: 0,
+            traces_lines: false,
             stalls: Stalls::None,
             selection: Selection::default(),
             clock: Clock { start: WallTime(start), zone: None, steps: BTreeMap::new() },
@@ -150,7 +154,7 @@ impl Plan {
     }
 
     pub(super) fn with_stalls(&self, stalls: Stalls) -> Self {
-        Self { stalls, ..self.clone() }
+        Self { traces_lines: self.traces_lines && stalls != Stalls::None, stalls, ..self.clone() }
     }
 
     pub(super) fn with_selection(&self, selection: Selection) -> Self {

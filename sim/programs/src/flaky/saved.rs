@@ -87,6 +87,9 @@ impl Saved {
         if matches!(&saved.plan.stalls, Stalls::Listed(stalls) if stalls.len() > MAX_STALLS) {
             return Err(format!("it may list at most {MAX_STALLS} stalls"));
         }
+        if saved.plan.traces_lines && saved.plan.stalls == Stalls::None {
+            return Err("its plan traces lines, and has no stalls".into());
+        }
         if saved.plan.selection.tests == Tests::Only(Vec::new()) {
             return Err("its plan selects no test".into());
         }

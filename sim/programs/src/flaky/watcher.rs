@@ -56,7 +56,8 @@ impl Watcher<'_> {
             start: Some(plan.clock.start.0),
             has_own_timeout: true,
         };
-        let schedule = Schedule::listed(plan.threads.into(), None, Vec::new());
+        let schedule =
+            Schedule::listed(plan.threads.into(), None, Vec::new()).with_lines(plan.traces_lines);
         let is_explained = self.explained.is_some();
         let observation = Observation {
             traces: is_explained,

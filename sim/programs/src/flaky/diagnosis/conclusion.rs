@@ -5,7 +5,7 @@ use harness::low_level::text::{TIED, length};
 use super::{
     clock,
     lab::{Case, Condition, Lab},
-    order, stalls, streams,
+    order, stalls, streams, tracer,
 };
 use crate::{
     exec::Ending,
@@ -81,6 +81,7 @@ fn first_failing_run(case: Case<'_>) -> Result<Option<(Plan, Record)>, Abandoned
 /// Returns an error with a remark if the failure is not flakiness.
 fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
     lab.adopt(lab.plan.with_stalls(Stalls::None));
+    tracer::rule_out(lab)?;
     if order::isolate(lab) {
         lab.adopt(lab.plan.with_stalls(Stalls::None));
     }

@@ -5,9 +5,10 @@
 //! times, to decide whether the failure needs it. The steps are:
 //!
 //! 1. [`clock`] confirms a failure whose clock has made steps.
-//! 2. [`order`] drops the other tests, as far as the failure allows.
-//! 3. [`stalls`] shrinks the stalls, if it needs any. Their least length separates a race from a wait.
-//! 4. Otherwise [`streams`] compares the clock, the random numbers and the order of threads.
+//! 2. [`tracer`] dismisses a failure that only the tracing of source lines causes.
+//! 3. [`order`] drops the other tests, as far as the failure allows.
+//! 4. [`stalls`] shrinks the stalls, if it needs any. Their least length separates a race from a wait.
+//! 5. Otherwise [`streams`] compares the clock, the random numbers and the order of threads.
 
 mod clock;
 mod conclusion;
@@ -15,6 +16,7 @@ mod lab;
 mod order;
 mod stalls;
 mod streams;
+mod tracer;
 
 pub(super) use self::{
     conclusion::{Diagnosis, diagnose},
