@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""flaky_scale.py ORRERY_SIM: compares the CPU time and the memory of `flaky` itself, for 200 and for 2,000 tests of cargo.
+"""flaky_scale.py ORRERY_SIM: compares the CPU time and memory of `flaky` itself, for 200 and 2,000 tests of cargo.
 
 The processes of the tests do not count. Exits with 1 if ten times the tests cost more than twelve times as much.
 """

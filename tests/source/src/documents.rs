@@ -67,8 +67,11 @@ pub fn commands_of(text: &str) -> Vec<String> {
 
 fn is_command(text: &str) -> bool {
     let first = text.split(' ').next().unwrap_or_default();
+    // A line of output may begin with the command that it is about, as in `cargo test: 200 tests`.
+    let is_output = text.split(' ').nth(1).is_some_and(|word| word.ends_with(':'));
+
     // A bare program name is a mention, not a command.
-    PROGRAMS.contains(&first) && text != first
+    PROGRAMS.contains(&first) && text != first && !is_output
 }
 
 /// Collapses white space, and strips the shell prompt and any comment.
