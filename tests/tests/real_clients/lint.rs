@@ -14,6 +14,10 @@ const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/
 /// The plug-ins of test runners.
 const PLUG_INS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/exec/runner");
 
+/// The tracer that runs within a program's CPython.
+const TRACER: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/linux/platform/tracer.py");
+
 /// The flags of mypy for scripts whose libraries are not installed.
 const LENIENT: &str = "--disallow-untyped-defs --ignore-missing-imports";
 
@@ -62,12 +66,13 @@ fn python_scripts_pass_ruff_and_mypy() {
     let benchmark = format!("{examples}/../benchmark");
     let sample = format!("{examples}/../tests/front/flaky/pytest_sample");
     let arguments = format!(
-        "--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}' '{PLUG_INS}' '{sample}'"
+        "--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}' '{PLUG_INS}' '{TRACER}' '{sample}'"
     );
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
          && python/bin/mypy --strict '{TYPED}' && python/bin/mypy --strict '{benchmark}' \
          && python/bin/mypy {LENIENT} '{PLUG_INS}'/*.py && python/bin/mypy {LENIENT} '{sample}' \
+         && python/bin/mypy {LENIENT} '{TRACER}' \
          && for example in '{examples}'/*/; do \
          [ \"$(basename \"$example\")\" = shell ] || python/bin/mypy {LENIENT} \"$example\" || exit; done"
     );

@@ -33,7 +33,7 @@ pub(super) type Registers = libc::user_regs_struct;
 
 /// The address of our region, which begins with the vDSO.
 pub(super) const REGION: u64 = 0x7000_0000;
-const REGION_BYTES: u64 = 8 * PAGE_BYTES;
+const REGION_BYTES: u64 = 9 * PAGE_BYTES;
 pub(super) const REGION_END: u64 = REGION + REGION_BYTES;
 /// The source of the [tracer of Python](super::python_tracer), which reaches to the end.
 pub(super) const TRACER_SOURCE: u64 = REGION + 6 * PAGE_BYTES;

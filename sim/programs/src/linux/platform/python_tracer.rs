@@ -20,6 +20,8 @@ use crate::linux::code::exported_functions;
 const SOURCE: &str = include_str!("tracer.py");
 /// The bytes below the stack pointer that a leaf function may use.
 const RED_ZONE_BYTES: u64 = 128;
+/// The length of the stub's `mov rbx, rax`.
+const MOVE_BYTES: u64 = 3;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Attachment {
@@ -56,9 +58,6 @@ fn call(thread: &mut LiveThread, function: u64, [rdi, rsi]: [u64; 2]) -> Option<
     }
     Some(end.rbx as i32)
 }
-
-/// The length of the stub's `mov rbx, rax`.
-const MOVE_BYTES: u64 = 3;
 
 /// Queues the tracer in the process of a thread that has just created another.
 pub(super) fn attach(real: &mut Processes, handle: Handle) -> Attachment {

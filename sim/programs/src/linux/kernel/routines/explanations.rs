@@ -66,7 +66,9 @@ impl Kernel {
     /// Notes that the current thread is about to run its own code.
     pub(super) fn explain_turn(&mut self) {
         let id = self.threads.thread_id();
-        self.explain_end_of_stall(id);
+        if self.threads.thread().position.due_stall.is_none() {
+            self.explain_end_of_stall(id);
+        }
 
         let Some(explanation) = &mut self.threads.stalls.explanation else { return };
         let overtaken = explanation

@@ -55,15 +55,29 @@ fn read_label(kernel: &mut Kernel, mut address: u64) -> Option<String> {
     Some(String::from_utf8_lossy(label.split(|byte| *byte == 0).next()?).into())
 }
 
-fn parse_label(thread: Id, label: &str) -> Option<(LinePass, Switching)> {
+/// A report of the tracer.
+struct Label {
+    pass: LinePass,
+    switching: Switching,
+    /// Whether the thread is before the assignment of the line, and not at its start.
+    is_assignment: bool,
+}
+
+fn parse_label(thread: Id, label: &str) -> Option<Label> {
     let fields = Vec::from_iter(label.split('\n'));
     let [origin, switching, name, path, function, number] = fields[..] else { return None };
 
     let origin = if origin == "D" { Origin::Dependency } else { Origin::Project };
     let switching = if switching == "C" { Switching::AtCalls } else { Switching::Anywhere };
-    let number = number.parse().ok().filter(|number| *number > 0)?;
-    let frame = Frame::at_line(Some(function.into()), path, number, origin);
-    Some((LinePass { thread, name: name.into(), frame }, switching))
+    let number: i32 = number.parse().ok().filter(|number| *number != 0)?;
+    let frame = Frame::at_line(Some(function.into()), path, number.unsigned_abs(), origin);
+    let pass = LinePass { thread, name: name.into(), frame };
+    Some(Label { pass, switching, is_assignment: number < 0 })
+}
+
+/// Without its source, any line may have one.
+fn has_call(kernel: &mut Kernel, frame: &Frame) -> bool {
+    kernel.line_text(frame, 0).is_none_or(|text| may_call(&text))
 }
 
 /// Returns whether a line follows a call or a loop's jump, or has a call of its own. Two other lines are never separated on Linux.
@@ -74,8 +88,7 @@ fn is_near_call(kernel: &mut Kernel, pass: &LinePass) -> bool {
 
     let is_straight =
         previous.function == pass.frame.function && from.file == to.file && from.number < to.number;
-    let has_call = |frame| kernel.line_text(frame, 0).is_none_or(|text| may_call(&text));
-    !is_straight || [&previous, &pass.frame].into_iter().any(has_call)
+    !is_straight || has_call(kernel, &previous) || has_call(kernel, &pass.frame)
 }
 
 /// Handles a report, and returns the reply.
@@ -85,9 +98,14 @@ fn pass_line(kernel: &mut Kernel, address: u64) -> i64 {
         kernel.recorder.report(UNKNOWN);
         kernel.threads.process().breakpoints.borrow_mut().has_line_tracer = false;
     }
-    let Some((pass, switching)) = parse_label(kernel.threads.thread_id(), &label) else {
+    let Some(Label { pass, switching, is_assignment }) =
+        parse_label(kernel.threads.thread_id(), &label)
+    else {
         return IS_HOT;
     };
+    if is_assignment && switching == Switching::AtCalls && !has_call(kernel, &pass.frame) {
+        return IS_HOT;
+    }
 
     let LineReply { stall, reporting } = kernel.pass_line(pass, |kernel, pass| {
         switching == Switching::Anywhere || is_near_call(kernel, pass)
