@@ -7,16 +7,19 @@ use harness::low_level::text::count;
 use super::{
     input::RecordedInput,
     job::{Observation, Run},
+    outcome::Output,
     schedule::Schedule,
     search::Failure,
     shrink::{Candidate, Shrinker},
     summary::Summary,
 };
-use crate::supervision::stall::NoteKind;
+use crate::supervision::stall::{NoteKind, Occurrence};
 
 /// The number of stalls that a report describes, and that of switches if there is none.
 const MAX_DESCRIBED_STALLS: usize = 6;
 const MAX_DESCRIBED_SWITCHES: usize = 10;
+/// The number of seeds in which a failure is sought without the tracer. An order of threads that needs no stall is a common one.
+const UNTRACED_SEEDS: u64 = 8;
 
 /// A failure, with the stalls that it needs.
 pub(crate) struct Race {
@@ -46,11 +49,22 @@ impl Failure {
         let failed = Candidate { seed: self.run.output.seed, stalls: self.run.stalls.clone() };
         let shrunk = Shrinker::new(failed, &trial, jobs, deadline_after(time), progress).shrink();
 
-        let schedule = schedule_of(&shrunk.candidate);
+        let mut schedule = schedule_of(&shrunk.candidate);
+        if schedule.traces_lines && schedule.stalls().is_empty() {
+            schedule = self.without_tracer(input).unwrap_or(schedule);
+        }
         let observation =
             Observation { traces: true, describes_threads: true, ..Observation::default() };
         let explained = self.repeat(&schedule, &observation, input)?;
         Some(Race { schedule, is_done: shrunk.is_done, lines: describe(explained) })
+    }
+
+    /// Returns a schedule that has this failure without a stall and without a tracer, which shifts the order of threads.
+    fn without_tracer(&self, input: &RecordedInput) -> Option<Schedule> {
+        let Output { seed, date, .. } = self.run.output;
+        let mut schedules = (0..UNTRACED_SEEDS)
+            .map(|offset| Schedule::listed(seed.wrapping_add(offset), date, Vec::new()));
+        schedules.find(|schedule| self.repeat(schedule, &Observation::default(), input).is_some())
     }
 
     /// Returns the run of a schedule, if it has this failure.
@@ -82,9 +96,7 @@ pub(crate) fn describe(run: Run) -> Vec<String> {
     let mut switches = Vec::new();
     for note in run.notes {
         match note.kind {
-            NoteKind::Stall(thread) => {
-                stalls.push((thread, vec![format!("  {}. {}", stalls.len() + 1, note.text)]))
-            }
+            NoteKind::Stall(thread) => stalls.push((thread, vec![note.text])),
             NoteKind::Meanwhile(thread) => {
                 if let Some((_, lines)) = stalls.iter_mut().rfind(|(stalled, _)| *stalled == thread)
                 {
@@ -100,13 +112,36 @@ pub(crate) fn describe(run: Run) -> Vec<String> {
 
     let older = switches.len().saturating_sub(MAX_DESCRIBED_SWITCHES);
     let mut lines: Vec<_> = switches.into_iter().skip(older).map(|(_, line)| line).collect();
+    let stalls = merge_repetitions(stalls.into_iter().map(|(_, lines)| lines));
     let earlier = stalls.len().saturating_sub(MAX_DESCRIBED_STALLS);
     lines.extend((earlier > 0).then(|| format!("  (the last {MAX_DESCRIBED_STALLS} follow)")));
-    lines.extend(stalls.into_iter().skip(earlier).flat_map(|(_, lines)| lines));
+    lines.extend(stalls.into_iter().skip(earlier).flatten());
 
     lines.extend((!run.threads.is_empty()).then(|| "  In the end:".into()));
     lines.extend(run.threads.iter().map(|line| format!("  {line}")));
     lines
+}
+
+/// Numbers the descriptions of stalls, and merges those of one thread at one place. The longest has the most of the race.
+fn merge_repetitions(stalls: impl Iterator<Item = Vec<String>>) -> Vec<Vec<String>> {
+    let mut merged: Vec<(Vec<String>, usize)> = Vec::new();
+    for lines in stalls {
+        let Some((known, times)) = merged.iter_mut().find(|(known, _)| known[0] == lines[0]) else {
+            merged.push((lines, 1));
+            continue;
+        };
+        *times += 1;
+        if lines.len() >= known.len() {
+            *known = lines;
+        }
+    }
+
+    let numbered = merged.into_iter().zip(1..).map(|((mut lines, times), number)| {
+        let times = if times > 1 { format!(" ({times} times)") } else { String::new() };
+        lines[0] = format!("  {number}. {}{times}", lines[0]);
+        lines
+    });
+    numbered.collect()
 }
 
 impl Race {
@@ -114,8 +149,14 @@ impl Race {
     pub(crate) fn summary(&self) -> String {
         let stalls = self.schedule.stalls().len();
         match stalls {
+            0 if self.schedule.traces_lines => {
+                "the failure needs no stall, but only occurs while source lines are traced; if the test inspects tracing or speed, use --no-breakpoints".into()
+            }
             0 if self.lines.is_empty() => "the failure needs no stall".into(),
             0 => "the failure needs no stall, only the seed's order of threads:".into(),
+            1 if self.schedule.stalls()[0].pass == Occurrence::Every => {
+                "the failure needs 1 stall, at every pass of its place:".into()
+            }
             _ if self.is_done => format!("the failure needs {}:", count(stalls, "stall")),
             _ => format!(
                 "the failure needs {}, or fewer with more time to shrink:",

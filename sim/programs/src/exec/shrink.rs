@@ -1,6 +1,9 @@
 //! The shrinking of a failing run to the stalls that it needs.
 //!
-//! Delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002) removes most. What it leaves often only
+//! A stall at every pass of one place is tried first. It names no thread and no pass, so it can stand for a list of which no part can be
+//! removed, because each stall keeps the counts of the next.
+//!
+//! Otherwise delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002) removes most. What it leaves often only
 //! adds to the length of another stall, or keeps the count of its passes. So smaller lists are then tried in variants.
 //!
 //! Several candidates run at once, and the first in their order that fails is adopted. So the result does not depend on their number.
@@ -10,13 +13,19 @@ use std::time::Instant;
 use harness::interrupt;
 
 use super::parallel;
-use crate::supervision::stall::{Place, Stall};
+use crate::supervision::stall::{Occurrence, Place, Stall};
 
 const MAX_RUNS: usize = 600;
 /// The lengths of the stalls of a variant, in microseconds. Each outlasts all that follow.
 const LENGTHS_US: [u64; 4] = [256_000, 64_000, 16_000, 4_000];
 /// The number of further seeds that a variant gets. They decide which thread runs while another stalls.
 const OTHER_SEEDS: u64 = 2;
+/// The number of the last places that are tried at every pass. A failure usually follows its race closely.
+const LAST_PLACES: usize = 8;
+/// The least length of such a stall. The others' work in the window may include a few round trips.
+const MIN_REPEATED_US: u64 = 2_000;
+/// The number of its first and of its last passes that are then tried alone. One pass shows the race more clearly.
+const OUTER_PASSES: usize = 3;
 
 /// A seed of the order of threads, with a list of stalls.
 #[derive(Clone)]
@@ -58,13 +67,55 @@ impl<'a> Shrinker<'a> {
 
     pub(crate) fn shrink(mut self) -> Shrunk {
         let all = self.best.stalls.clone();
-        if !all.is_empty() && self.adopt_first([self.with_stalls(Vec::new())]).is_none() {
+        let needs_stalls =
+            !all.is_empty() && self.adopt_first([self.with_stalls(Vec::new())]).is_none();
+        if needs_stalls && !self.try_every_pass(&[]) {
             self.remove_chunks();
-            while self.best.stalls.len() > 1 && self.try_variants(&all) {
-                self.remove_chunks();
+            if !self.try_every_pass(&last_places(&all)) {
+                self.shrink_by_variants(&all);
             }
         }
+        self.finish()
+    }
+
+    /// Like [`shrink`](Self::shrink), but each stall stays one of a single pass, so that their total length is known.
+    pub(crate) fn shrink_single_passes(mut self) -> Shrunk {
+        let all = self.best.stalls.clone();
+        self.remove_chunks();
+        self.shrink_by_variants(&all);
+        self.finish()
+    }
+
+    fn finish(self) -> Shrunk {
         Shrunk { candidate: self.best, is_done: !self.is_cut_short }
+    }
+
+    fn shrink_by_variants(&mut self, all: &[Stall]) {
+        while self.best.stalls.len() > 1 && self.try_variants(all) {
+            self.remove_chunks();
+        }
+    }
+
+    /// Tries each of the last places alone, at every pass, unless it is among `tried`. Returns whether one has the failure.
+    fn try_every_pass(&mut self, tried: &[Stall]) -> bool {
+        if self.best.stalls.len() < 2 {
+            return false;
+        }
+
+        let mut places = last_places(&self.best.stalls);
+        places.retain(|stall| tried.iter().all(|other| other.place != stall.place));
+        let seed = self.best.seed;
+        let alone = |stall: &Stall| Candidate { seed, stalls: vec![stall.clone()] };
+        let Some(position) = self.adopt_first(places.iter().map(alone)) else { return false };
+
+        let passes = self.best.stalls.clone();
+        let is_outer =
+            |index: &usize| *index < OUTER_PASSES || passes.len() - index <= OUTER_PASSES;
+        let outer = (0..passes.len()).filter(is_outer).map(|index| alone(&passes[index]));
+        if passes.len() > 1 && self.adopt_first(outer).is_none() {
+            self.best = alone(&places[position]);
+        }
+        true
     }
 
     fn with_stalls(&self, stalls: Vec<Stall>) -> Candidate {
@@ -163,6 +214,28 @@ impl<'a> Shrinker<'a> {
     }
 }
 
+/// Returns a stall at every pass for each of the last places of some stalls. Those of calls and of generated code are shared by all code.
+fn last_places(stalls: &[Stall]) -> Vec<Stall> {
+    let mut places: Vec<Stall> = Vec::new();
+    for Stall { place, length_us, .. } in stalls.iter().rev() {
+        let is_specific = matches!(place, Place::Instruction { .. } | Place::Line { .. });
+        let length_us = MIN_REPEATED_US.max(*length_us);
+        if let Some(known) = places.iter_mut().find(|known| known.place == *place) {
+            known.length_us = known.length_us.max(length_us);
+        } else if is_specific && places.len() < LAST_PLACES {
+            let place = place.clone();
+            places.push(Stall {
+                thread: None,
+                place,
+                after_calls: 0,
+                pass: Occurrence::Every,
+                length_us,
+            });
+        }
+    }
+    places
+}
+
 /// Makes each stall outlast those that follow it.
 fn falling(mut stalls: Vec<Stall>) -> Vec<Stall> {
     let unused = LENGTHS_US.len().saturating_sub(stalls.len()).min(1);
@@ -220,6 +293,33 @@ mod tests {
             assert_eq!(passes, [3, 31]);
             assert!(shrunk.is_done);
         }
+    }
+
+    /// Shrinks a stall at each of 40 passes of ten lines, for a failure that needs some passes of line 5.
+    fn shrink_lines(needed: &[u64]) -> Vec<String> {
+        let line = |number, pass| format!("file=a.py line={number} pass={pass} us=100");
+        let stall = |number: u64, pass: u64| line(number, pass).parse::<Stall>().unwrap();
+        let trial = |candidate: &Candidate| {
+            let strikes = |pass: &u64| {
+                let is_due =
+                    |own: &Stall| own.place == stall(5, 1).place && own.pass.includes(*pass);
+                candidate.stalls.iter().any(is_due)
+            };
+            let struck = (1..=40).filter(strikes).map(|pass| stall(5, pass));
+            needed.iter().all(strikes).then(|| struck.collect())
+        };
+
+        let stalls = (1..=40).flat_map(|pass| (1..=10).map(move |number| stall(number, pass)));
+        let failed = Candidate { seed: 0, stalls: stalls.collect() };
+        let deadline = Instant::now() + Duration::from_secs(3_600);
+        let shrunk = Shrinker::new(failed, &trial, 1, deadline, &mut |_| {}).shrink();
+        shrunk.candidate.stalls.iter().map(Stall::to_string).collect()
+    }
+
+    #[test]
+    fn shrinking_replaces_many_passes_of_one_place_by_every_pass() {
+        assert_eq!(shrink_lines(&[2, 9, 17]), ["file=a.py line=5 pass=every us=2000"]);
+        assert_eq!(shrink_lines(&[2]), ["file=a.py line=5 pass=2 us=100"]);
     }
 
     #[test]

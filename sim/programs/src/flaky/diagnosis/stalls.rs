@@ -9,12 +9,12 @@ use harness::low_level::text::count;
 
 use super::lab::{Condition, Lab};
 use crate::{
-    exec::shrink::{Candidate, Shrinker},
+    exec::shrink::{Candidate, Shrinker, Shrunk},
     flaky::{
         plan::{Plan, Stalls},
         report::Cause,
     },
-    supervision::stall::Stall,
+    supervision::stall::{Occurrence, Stall},
 };
 
 /// The longest stall of a race, beyond its runtime's time slice. It is a thousand system calls, and the shortest sleep of a usual test.
@@ -46,10 +46,19 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
             Condition::new(Cause::Race, "fails if threads stall")
         };
     }
-    let stalls = shrink(lab);
-
     let race_us =
         (MAX_RACE_STALL + lab.case.watcher.subject.abilities.time_slice).as_micros() as u64;
+    let mut stalls = shrink(lab, |shrinker| shrinker.shrink());
+    if let [stall @ Stall { pass: Occurrence::Every, .. }] = &stalls[..] {
+        // All its passes together must be as short as the stall of a race.
+        let cap_us = (race_us / lab.record.stalls.len().max(1) as u64).max(1);
+        let short = Stalls::Listed(capped(std::slice::from_ref(stall), cap_us));
+        if lab.adopt(lab.plan.with_stalls(short)) {
+            return Condition::new(Cause::Race, "needs a stall at every pass of one place");
+        }
+        stalls = shrink(lab, |shrinker| shrinker.shrink_single_passes());
+    }
+
     let with_cap = |lab: &mut Lab<'_>, cap_us| {
         lab.adopt(lab.plan.with_stalls(Stalls::Listed(capped(&stalls, cap_us))))
     };
@@ -82,7 +91,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
 }
 
 /// Adopts the fewest stalls that have the failure, and returns them.
-fn shrink(lab: &mut Lab<'_>) -> Vec<Stall> {
+fn shrink(lab: &mut Lab<'_>, method: fn(Shrinker<'_>) -> Shrunk) -> Vec<Stall> {
     let trial =
         |candidate: &Candidate| Some(lab.failing_run(&plan_of(&lab.plan, candidate))?.stalls);
     let failed = Candidate { seed: lab.plan.threads.into(), stalls: lab.record.stalls.clone() };
@@ -90,9 +99,12 @@ fn shrink(lab: &mut Lab<'_>) -> Vec<Stall> {
     // The bisection needs some of the time too.
     let now = Instant::now();
     let deadline = now + lab.case.deadline.saturating_duration_since(now) * 2 / 3;
-    let shrunk = Shrinker::new(failed, &trial, lab.case.jobs, deadline, &mut |_| {}).shrink();
+    let shrunk = method(Shrinker::new(failed, &trial, lab.case.jobs, deadline, &mut |_| {}));
 
     lab.is_shrunk = shrunk.is_done;
     lab.adopt(plan_of(&lab.plan, &shrunk.candidate));
-    lab.record.stalls.clone()
+    match &lab.plan.stalls {
+        Stalls::Listed(stalls) => stalls.clone(),
+        _ => unreachable!("the plan has had a list since before its shrinking"),
+    }
 }
