@@ -312,6 +312,7 @@ impl System for Adapter {
         context.thread_order = setup.thread_order;
         context.min_sleep = Duration::from_micros(setup.min_sleep_us);
         context.date = setup.date;
+        context.traces_lines = setup.traced_lines;
         context.time_of_day_us = setup.time_of_day_us;
         context.host_reads = setup.host_reads.clone();
         context.wait_loops = Some(setup.wait_loops.clone());
@@ -463,6 +464,8 @@ impl Shrinkable for Adapter {
             .short_stream_timeout
             .then(|| Cluster { short_stream_timeout: false, ..setup.clone() });
 
+        let untraced = setup.traced_lines.then(|| Cluster { traced_lines: false, ..setup.clone() });
+
         let fewer_fault_points = (0..setup.fault_points.len()).map(|index| {
             let mut cluster = setup.clone();
             cluster.fault_points.remove(index);
@@ -475,6 +478,7 @@ impl Shrinkable for Adapter {
             .chain(steady_disks)
             .chain([perfect_clocks])
             .chain(long_timeout)
+            .chain(untraced)
             .collect()
     }
 }

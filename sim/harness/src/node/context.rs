@@ -135,6 +135,7 @@ pub(crate) struct Context {
     /// The settings of the scenario that only a program uses.
     pub(crate) thread_order: u64,
     pub(crate) min_sleep: Duration,
+    pub(crate) traces_lines: bool,
     pub(crate) date: Option<Date>,
     pub(crate) time_of_day_us: u64,
     pub(crate) prefix_cache: Option<CacheAccess>,
@@ -192,6 +193,7 @@ impl Context {
             is_rehearsal: false,
             thread_order: 0,
             min_sleep: Duration::ZERO,
+            traces_lines: false,
             date: None,
             time_of_day_us: 0,
             prefix_cache: None,

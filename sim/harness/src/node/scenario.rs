@@ -155,6 +155,9 @@ pub(crate) struct Cluster {
     /// The least length of a program's sleep and the tick of its timeouts, in microseconds, as on a kernel with coarse timers.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) min_sleep_us: u64,
+    /// Whether programs in Python and Java report their source lines, so that their threads can stall there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) traced_lines: bool,
     /// The seed of all that happens until the warm-up ends, if other runs share that. Links and disks are fast until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) boot_seed: Option<u64>,
@@ -241,6 +244,7 @@ impl Cluster {
             thorough_reads: false,
             final_burst: 0,
             min_sleep_us: 0,
+            traced_lines: false,
             boot_seed: None,
             final_commands: Vec::new(),
             awaits_tests: false,

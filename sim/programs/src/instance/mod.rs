@@ -348,6 +348,7 @@ impl<S: Spec> Guest for Instance<S> {
         launch.shared_volumes = machine.run_memory();
         launch.scheduler_seed = machine.scheduler_seed();
         launch.min_sleep = machine.min_sleep();
+        launch.traces_lines = machine.traces_lines() && !role.entrance.is_client();
         launch.host_reads = machine.host_reads();
         launch.wait_loops = machine.wait_loops();
         launch.prefix_cache = machine.prefix_cache();

@@ -116,6 +116,7 @@ impl Settings {
             // A program reads the clock while it boots, so a family shares its time of day too.
             plan.cluster.start_on(self.date, boot_seed);
         }
+        plan.cluster.traced_lines = self.traces_lines(seed);
         sized.pace_load(&mut plan, style.load, &shape, random);
         self.add_shared_faults(&mut plan, is_aimed, random);
 
@@ -187,6 +188,12 @@ impl Settings {
     fn shares_boot(&self, plan: &Plan) -> bool {
         let has_only_programs = plan.cluster.checks.roles.iter().all(|role| role.program.is_some());
         has_only_programs && !self.is_fault_free && is_coarse(plan.seed)
+    }
+
+    /// Returns whether Python and Java report their lines. That changes their boot, so every other family does, in all its runs.
+    fn traces_lines(&self, seed: u64) -> bool {
+        let has_stalls = !self.is_fault_free && self.allows(FaultType::ThreadStall);
+        has_stalls && (seed / FAMILY_SEEDS) % 2 == 1
     }
 
     /// Draws a network of equal links, with at most a little loss.

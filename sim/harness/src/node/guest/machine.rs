@@ -173,6 +173,11 @@ impl Machine<'_> {
         self.context.conditions.thread_stalls > 0
     }
 
+    /// Returns whether its programs in Python and Java must report their source lines, from their start.
+    pub fn traces_lines(&self) -> bool {
+        self.context.traces_lines
+    }
+
     /// Returns the lines of the stalls that the plan lists for it at present.
     pub fn listed_stalls(&self) -> &[String] {
         &self.context.listed_stalls
