@@ -11,7 +11,7 @@ use crate::{
         kernel::{
             state::Kernel,
             threads::stalls::{
-                explanation::Conflict,
+                explanation::{Conflict, quoted},
                 lines::{LineCount, Reporting},
                 odds::{Draw, Pass, PlaceKind, max_stall_ns},
                 variables::Window,
@@ -166,7 +166,7 @@ impl Kernel {
 
         let text = self.line_text(&pass.frame, 0).unwrap_or_default();
         let label = self.thread_label(pass.thread);
-        let quote = super::stacks::quoted(&text);
+        let quote = quoted(&text);
         let explanation = self.threads.stalls.explanation.as_mut().expect("it has intervals");
         for (_, interval) in explanation.intervals.iter_mut().filter(|(id, _)| **id != pass.thread)
         {

@@ -1,6 +1,6 @@
 //! The descriptions of where a thread is, in the user's own lines. They only read, so an explained run is the same as any other.
 
-use harness::{guest::ROOT, low_level::text::one_line};
+use harness::guest::ROOT;
 
 use super::runtimes::RUNTIMES;
 use crate::linux::{
@@ -9,15 +9,13 @@ use crate::linux::{
     kernel::{
         fs::location::Location,
         state::Kernel,
-        threads::{process::Process, thread::Thread},
+        threads::{process::Process, stalls::explanation::quoted, thread::Thread},
     },
     platform::read_source_file,
 };
 
 /// A larger file is generated, and its lines are not quoted.
 const MAX_SOURCE_BYTES: u64 = 4 << 20;
-/// A quoted line then fits on a screen.
-const MAX_QUOTED_CHARS: usize = 100;
 
 /// Returns the frames of the user's code: those with source lines if there are any, and all if every one is the runtime's.
 pub(super) fn own_frames(frames: &[Frame]) -> Vec<&Frame> {
@@ -40,14 +38,6 @@ pub(super) fn with_caller(frames: &[Frame]) -> String {
         }
         [frame, ..] => format!(" {frame}"),
     }
-}
-
-/// Returns the line of a report that shows a line of source, unless that is blank.
-pub(super) fn quoted(text: &str) -> Option<String> {
-    let text = text.trim();
-    let shown: String = text.chars().take(MAX_QUOTED_CHARS).collect();
-    let ellipsis = if shown.len() < text.len() { "…" } else { "" };
-    (!text.is_empty()).then(|| format!("  | {}{ellipsis}", one_line(&shown.replace('\t', " "))))
 }
 
 impl Kernel {

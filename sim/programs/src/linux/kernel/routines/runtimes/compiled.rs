@@ -1,6 +1,6 @@
 //! Machine code, whose places get breakpoints and whose stacks have unwinding tables.
 
-use super::Runtime;
+use super::runtime::Runtime;
 use crate::linux::{abi::Id, code::Frame, kernel::state::Kernel};
 
 pub(super) struct Compiled;

@@ -2,7 +2,7 @@
 
 use syscalls::Sysno;
 
-use super::Runtime;
+use super::runtime::Runtime;
 use crate::linux::{
     abi::{Id, PAGE_BYTES},
     code::{Frame, Origin},

@@ -2,26 +2,11 @@
 
 mod compiled;
 mod cpython;
+mod runtime;
 
-use self::{compiled::Compiled, cpython::CPython};
+use self::{compiled::Compiled, cpython::CPython, runtime::Runtime};
 use super::stalls::Passage;
-use crate::linux::{abi::Id, code::Frame, kernel::state::Kernel};
-
-pub(super) trait Runtime {
-    /// Lists and arms the places that the current thread can reach. It is about to run its own code.
-    fn arm(&self, _kernel: &mut Kernel) {}
-
-    /// Like [`arm`](Self::arm), for a runtime whose places are armed once. The current thread has created another, which has not run.
-    fn add_thread(&self, _kernel: &mut Kernel, _thread: Id) {}
-
-    /// Handles the call at which the current thread has stopped, if its tracer has made that.
-    fn intercept(&self, _kernel: &mut Kernel) -> Passage {
-        Passage::IsOther
-    }
-
-    /// Returns the frames of a thread, from the innermost, or none if it runs no such code. That must not change the run.
-    fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame>;
-}
+use crate::linux::{abi::Id, kernel::state::Kernel};
 
 /// Compiled code comes last, because the others are built from it.
 pub(super) const RUNTIMES: [&dyn Runtime; 2] = [&CPython, &Compiled];

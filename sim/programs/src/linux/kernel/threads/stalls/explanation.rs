@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use harness::low_level::text::one_line;
+
 use super::variables::Window;
 use crate::linux::abi::Id;
+
+/// A quoted line then fits on a screen.
+const MAX_QUOTED_CHARS: usize = 100;
 
 #[derive(Default)]
 pub(crate) struct Explanation {
@@ -30,4 +35,12 @@ pub(crate) struct Conflict {
     pub(crate) thread: Id,
     /// The lines of the report, of which the first begins with `meanwhile`.
     pub(crate) lines: Vec<String>,
+}
+
+/// Returns the line of a report that shows a line of source, unless that is blank.
+pub(crate) fn quoted(text: &str) -> Option<String> {
+    let text = text.trim();
+    let shown: String = text.chars().take(MAX_QUOTED_CHARS).collect();
+    let ellipsis = if shown.len() < text.len() { "…" } else { "" };
+    (!text.is_empty()).then(|| format!("  | {}{ellipsis}", one_line(&shown.replace('\t', " "))))
 }

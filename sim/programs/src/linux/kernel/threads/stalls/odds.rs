@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+pub(crate) use super::strategy::PlaceKind;
 use super::strategy::{Density, Strategy};
 use crate::{
     linux::{abi::Call, code::PointKind, kernel::threads::choices::Choices},
@@ -70,14 +71,6 @@ pub(crate) fn max_stall_ns(kind: PointKind) -> u64 {
         PointKind::Dispatch => DISPATCH_STALL_US * 1_000,
         PointKind::Plain | PointKind::Atomic => (MIN_STALL_US << DOUBLINGS) * 1_000,
     }
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum PlaceKind {
-    Point(PointKind),
-    /// A return to generated code.
-    Generated,
-    Line,
 }
 
 /// A thread's pass of a place.

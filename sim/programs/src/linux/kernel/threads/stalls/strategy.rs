@@ -3,7 +3,6 @@
 //! No setting suits all races, so each seed draws its own, as in swarm testing (Groce et al., "Swarm Testing", 2012). The shares are
 //! tuned on the benchmark of races.
 
-use super::odds::PlaceKind;
 use crate::linux::{code::PointKind, kernel::threads::choices::Choices};
 
 /// The factors of a sparse seed's chance. A thread that passes a hundred places gets from two to ten stalls.
@@ -23,6 +22,14 @@ const MAX_LARGE_GROUP: usize = 50_000;
 const MIN_HUGE_SAMPLE: usize = 384;
 /// The runtime's code gets this fraction of a sample. It is well tested, and every thread runs much of it.
 const RUNTIME_DIVISOR: usize = 8;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum PlaceKind {
+    Point(PointKind),
+    /// A return to generated code.
+    Generated,
+    Line,
+}
 
 /// How many of the places that a thread passes stall it.
 #[derive(Clone, Copy, Debug, PartialEq)]
