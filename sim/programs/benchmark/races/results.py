@@ -35,6 +35,9 @@ class Result:
     def names_line(self) -> bool:
         return self.exec is not None and self.exec.names_line
 
+    def names_both_halves(self) -> bool:
+        return self.exec is not None and self.exec.names_both_halves
+
     def has_false_alarm(self) -> bool:
         return self.twin is not None and self.twin.verdict is Verdict.FALSE_ALARM
 
@@ -60,6 +63,7 @@ COLUMNS: dict[str, Callable[[Result], bool]] = {
     "found natively": Result.is_found_natively,
     f"at most {FEW_STALLS} stalls": Result.has_few_stalls,
     "line named": Result.names_line,
+    "both halves": Result.names_both_halves,
     "false alarms": Result.has_false_alarm,
 }
 
@@ -76,7 +80,8 @@ def describe_exec(search: Search) -> str:
         return f"missed, {describe_failure(search)}"
 
     stalls = {None: "not shrunk", 0: "no stall", 1: "1 stall"}.get(search.stalls, f"{search.stalls} stalls")
-    return f"found at seed {search.seed}, {stalls}, {'line named' if search.names_line else 'no line named'}"
+    lines = "line named" if search.names_line else "no line named"
+    return f"found at seed {search.seed}, {stalls}, {'both halves named' if search.names_both_halves else lines}"
 
 
 def describe_native(search: Search) -> str:

@@ -38,6 +38,9 @@ class Search:
     """The seed that has failed, if `exec` has named one."""
     stalls: int | None = None
     names_line: bool = False
+    names_both_halves: bool = False
+    """Whether a line of the race is also named for another thread."""
+    explanation: str | None = None
     excerpt: str | None = None
     """The end of the output of a failure that is not a find."""
 
@@ -109,7 +112,8 @@ class Simulator:
             return Search(Verdict.DOES_NOT_REPEAT, passed, report.seed, excerpt=excerpt(second))
 
         names_line = not program.race_lines.isdisjoint(report.places)
-        return Search(Verdict.FOUND, passed, report.seed, report.stalls, names_line)
+        names_both_halves = names_line and not program.race_lines.isdisjoint(report.other_places)
+        return Search(Verdict.FOUND, passed, report.seed, report.stalls, names_line, names_both_halves, report.text)
 
     def check_twin(self, command: Command, budget: float) -> Search:
         passed, failure = self.sweep(command, budget)

@@ -1,5 +1,7 @@
 //! Stalls at instructions: what they find, how they are reported, and that a program cannot tell.
 
+pub(super) mod python_lines;
+
 use std::{fs, process::Command};
 
 use super::command::{Directory, Output, can_run, find};
