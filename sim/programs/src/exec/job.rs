@@ -13,7 +13,7 @@ use std::{
 
 use harness::{
     Violation,
-    guest::{LoneMachine, WaitLoops},
+    guest::{LoneMachine, PrefixCache, WaitLoops},
 };
 
 use super::{
@@ -102,6 +102,8 @@ pub(crate) struct Variation<'a> {
     pub(crate) start: Option<Duration>,
     /// Whether the caller limits its time, and the job does not.
     pub(crate) has_own_timeout: bool,
+    /// The cache through which it shares its work with other runs, up to [`Supervisor::branch`].
+    pub(crate) prefix_cache: Option<PrefixCache>,
 }
 
 /// One attempt at a run, which its caller moves step by step.
@@ -258,9 +260,15 @@ impl Job {
     }
 }
 
+/// Returns the seed of the scheduler in a run whose schedule has this seed.
+pub(crate) fn scheduler_seed_of(seed: u64) -> u64 {
+    LoneMachine::new(HOST_NAME, seed).machine().process_seed()
+}
+
 impl Variation<'_> {
     fn apply(&self, launch: &mut Launch) {
         launch.seed = self.entropy.unwrap_or(launch.seed);
+        launch.prefix_cache.clone_from(&self.prefix_cache);
 
         let program = launch.program.as_mut().expect("a command has a program");
         if let Some((replaced, arguments)) = self.arguments {

@@ -11,6 +11,7 @@ use harness::{Date, Random};
 
 use super::{
     calendar::{self, ZONE},
+    families::Families,
     options::Options,
     plan::{Clock, Delays, Plan, Stalls, WallTime, derive},
     record::{Activity, Outcome},
@@ -32,7 +33,7 @@ const MAX_GROUPS: u64 = 128;
 const MAX_GROUP_TESTS: usize = 500;
 /// Tests without threads or timers are packed this much tighter, because one of them seldom disturbs the next.
 const QUIET_PACKING: u64 = 4;
-/// One late run in this many also has stalls at instructions. They are slower, and needed only for a worker that makes no call.
+/// One late family in this many also has stalls at instructions. They are slower, and needed only for a worker that makes no call.
 const DRAWN_LATE_INTERVAL: u64 = 4;
 /// A prime above the number of a test's reads of the clock. Steps of this size visit all of them, from far apart.
 const READ_STRIDE: u64 = 7_919;
@@ -71,6 +72,11 @@ impl Kind {
         }
     }
 
+    /// Returns whether it disturbs only the tests. The other kinds vary the start: its selection, its clock or its hash seeds.
+    fn shares_start(self) -> bool {
+        matches!(self, Self::Late | Self::Slow | Self::Race | Self::Quiet)
+    }
+
     fn is_wanted(self, options: &Options) -> bool {
         let has = |cause| options.causes.contains(&cause);
         let has_waits = has(Cause::Wait) && !options.max_delay.is_zero();
@@ -90,8 +96,7 @@ pub(super) struct Lane {
     pub(super) subject: usize,
     pub(super) kind: Kind,
     tests: Tests,
-    /// The work of one run, in system calls.
-    pub(super) cost: u64,
+    pub(super) families: Families,
     /// Its share of the budget, relative to all other lanes.
     pub(super) weight: f64,
 }
@@ -198,19 +203,23 @@ impl Source<'_> {
         lanes
     }
 
-    /// Draws the plan with a number in a lane. `position` is that of the lane.
-    pub(super) fn plan(&self, lane: &Lane, position: usize, number: u64) -> Plan {
-        let plan = self.untraced_plan(lane, position, number);
-        let is_traced = number % UNTRACED_INTERVAL != UNTRACED_INTERVAL - 1;
+    /// Draws the plan with a number in a lane, which is among the numbers of `family`. `position` is that of the lane.
+    pub(super) fn plan(&self, lane: &Lane, position: usize, family: u64, number: u64) -> Plan {
+        let seed = |number| derive(self.options.seed, &format!("{position} {number}"));
+        let first = lane.families.numbers(family).start;
+        let drawn = Plan::baseline(self.date).all_redrawn(seed(first), self.date);
+        let drawn = drawn.sibling(seed(number)).with_tests(lane.tests.clone());
+        let plan = self.disturbed(drawn, lane, seed(first), family);
+
+        // The lanes take turns, so that the share is the same among their first families.
+        let is_traced = (family + position as u64) % UNTRACED_INTERVAL != UNTRACED_INTERVAL - 1;
         Plan { traces_lines: is_traced && plan.stalling() == Stalling::Drawn, ..plan }
     }
 
-    fn untraced_plan(&self, lane: &Lane, position: usize, number: u64) -> Plan {
+    /// Gives a plan the disturbance of its lane. `seed` and `number` are those of its family, because the kind of its stalls decides
+    /// whether its start is traced.
+    fn disturbed(&self, plan: Plan, lane: &Lane, seed: u64, number: u64) -> Plan {
         let options = self.options;
-        let seed = derive(options.seed, &format!("{position} {number}"));
-        let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());
-        let plan = baseline.all_redrawn(seed, self.date);
-
         let delayed = |kind, has_drawn_stalls| {
             let max_us = options.max_delay.as_micros() as u64;
             Stalls::Delayed(Delays {
@@ -239,6 +248,7 @@ impl Source<'_> {
             }
             Kind::Clock => {
                 let profile = self.survey.clock.as_ref().expect("the lane has a profile");
+                let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());
                 self.boundary_clock(profile, number)
                     .map_or(plan, |clock| Plan { clock, ..baseline })
             }
@@ -326,13 +336,12 @@ pub(super) fn all(sources: &[Source<'_>], is_wanted: &dyn Fn(usize, &str) -> boo
             own.into_iter().filter(|(kind, ..)| kind.is_wanted(source.options))
         {
             *counts.entry(kind).or_default() += 1.0;
-            lanes.push(Lane {
-                subject,
-                kind,
-                tests,
-                cost: source.survey.start_cost + cost,
-                weight: kind.weight(),
-            });
+            let families = if source.survey.shares_start && kind.shares_start() {
+                Families::growing(source.survey.start_cost, cost)
+            } else {
+                Families::single(source.survey.start_cost, cost)
+            };
+            lanes.push(Lane { subject, kind, tests, families, weight: kind.weight() });
         }
     }
 

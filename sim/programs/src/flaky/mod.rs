@@ -16,9 +16,11 @@
 mod builder;
 mod calendar;
 mod diagnosis;
+mod families;
 mod lanes;
 mod lines;
 pub(crate) mod options;
+mod origin;
 mod plan;
 mod queue;
 mod record;

@@ -37,6 +37,8 @@ pub(crate) struct Options {
     pub(crate) test: Option<String>,
     /// The real time for the experiments on all failures. The default is [`DEFAULT_TIME`] if the search has a time limit.
     pub(crate) shrink_time: Option<Duration>,
+    /// Whether the runs of a family branch from a snapshot. That changes only their speed.
+    pub(crate) has_prefix_cache: bool,
     /// The directory of saved failures. Without one, nothing is read or written.
     pub(crate) directory: Option<PathBuf>,
 }
@@ -63,6 +65,7 @@ impl Options {
             causes: CAUSES.into(),
             test: None,
             shrink_time: None,
+            has_prefix_cache: true,
             directory: None,
         }
     }

@@ -1,4 +1,6 @@
 //! The plan of a run of tests. It has five independent parts, and the cause of a failure is the part that it needs.
+//!
+//! Only a plan's [`Family`] acts before its first test. So the runs of one family can branch from one start of their runner.
 
 use std::{
     collections::BTreeMap,
@@ -18,16 +20,34 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Plan {
-    /// The seed of the order of threads, and of the number of cores.
+    /// The seed of the order of threads.
     pub(super) threads: u32,
     /// The seed of the random numbers.
     pub(super) entropy: u32,
+    /// The seeds that take the place of those two before the first test, if they differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) boot_threads: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) boot_entropy: Option<u32>,
     /// Whether Python and Java report their source lines. That changes the run, so a plan without stalls never has it.
     #[serde(default)]
     pub(super) traces_lines: bool,
     pub(super) stalls: Stalls,
     pub(super) selection: Selection,
     pub(super) clock: Clock,
+}
+
+/// The part of a plan that decides its run up to the first test.
+#[derive(Debug, PartialEq)]
+pub(super) struct Family {
+    /// It also decides the number of cores, and the latencies of the disk.
+    pub(super) threads: u32,
+    /// It decides a runtime's hash seeds.
+    pub(super) entropy: u32,
+    traces_lines: bool,
+    selection: Selection,
+    start: WallTime,
+    zone: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -104,6 +124,10 @@ pub(super) fn derive(seed: u64, name: &str) -> u64 {
     xxh3_64_with_seed(name.as_bytes(), seed)
 }
 
+fn draw(seed: u64, stream: &str) -> u32 {
+    Random::new(seed, stream).random_range(0..=u32::MAX)
+}
+
 impl Plan {
     /// Returns the plan of the first run: an idle machine in the middle of the day, with all tests in their given order.
     pub(super) fn baseline(date: Date) -> Self {
@@ -111,6 +135,8 @@ impl Plan {
         Self {
             threads: 0,
             entropy: 0,
+            boot_threads: None,
+            boot_entropy: None,
             traces_lines: false,
             stalls: Stalls::None,
             selection: Selection::default(),
@@ -118,15 +144,45 @@ impl Plan {
         }
     }
 
-    /// Draws one stream again.
+    pub(super) fn family(&self) -> Family {
+        Family {
+            threads: self.boot_threads.unwrap_or(self.threads),
+            entropy: self.boot_entropy.unwrap_or(self.entropy),
+            traces_lines: self.traces_lines,
+            selection: self.selection.clone(),
+            start: self.clock.start,
+            zone: self.clock.zone.clone(),
+        }
+    }
+
+    /// Draws another plan of its family.
+    pub(super) fn sibling(&self, seed: u64) -> Self {
+        self.with_seeds(draw(seed, "threads"), draw(seed, "entropy"))
+    }
+
+    /// Replaces its seeds from the first test on, and so stays in its family.
+    pub(super) fn with_seeds(&self, threads: u32, entropy: u32) -> Self {
+        let family = self.family();
+        Self {
+            threads,
+            entropy,
+            boot_threads: (family.threads != threads).then_some(family.threads),
+            boot_entropy: (family.entropy != entropy).then_some(family.entropy),
+            ..self.clone()
+        }
+    }
+
+    /// Draws one stream again, both before the first test and after it.
     pub(super) fn redrawn(&self, stream: Stream, seed: u64, date: Date) -> Self {
         let mut plan = self.clone();
         match stream {
             Stream::Threads => {
-                plan.threads = Random::new(seed, "threads").random_range(0..=u32::MAX)
+                plan.threads = draw(seed, "threads");
+                plan.boot_threads = None;
             }
             Stream::Entropy => {
-                plan.entropy = Random::new(seed, "entropy").random_range(0..=u32::MAX)
+                plan.entropy = draw(seed, "entropy");
+                plan.boot_entropy = None;
             }
             Stream::Clock => {
                 let time_of_day = Random::new(seed, "clock").random_range(0..DAY.as_nanos() as u64);
@@ -146,8 +202,14 @@ impl Plan {
     pub(super) fn with_stream_of(&self, stream: Stream, other: &Self) -> Self {
         let mut plan = self.clone();
         match stream {
-            Stream::Threads => plan.threads = other.threads,
-            Stream::Entropy => plan.entropy = other.entropy,
+            Stream::Threads => {
+                plan.threads = other.threads;
+                plan.boot_threads = other.boot_threads;
+            }
+            Stream::Entropy => {
+                plan.entropy = other.entropy;
+                plan.boot_entropy = other.boot_entropy;
+            }
             Stream::Clock => plan.clock = other.clock.clone(),
         }
         plan
@@ -195,5 +257,26 @@ impl Plan {
             seed: derive(self.threads.into(), test),
             moments: delays.moments.get(test).copied().unwrap_or(Moments::UNKNOWN),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sibling_keeps_its_family_and_a_redrawn_stream_leaves_it() {
+        let date = Date::tomorrow();
+        let first = Plan::baseline(date).all_redrawn(1, date);
+        let sibling = first.sibling(2).sibling(3);
+        assert_ne!(sibling.threads, first.threads);
+        assert_ne!(sibling.entropy, first.entropy);
+        assert_eq!(sibling.family(), first.family());
+
+        for stream in STREAMS {
+            let stranger = sibling.redrawn(stream, 4, date);
+            assert_ne!(stranger.family(), first.family());
+            assert_eq!(stranger.with_stream_of(stream, &sibling), sibling);
+        }
     }
 }

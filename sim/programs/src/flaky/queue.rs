@@ -1,36 +1,55 @@
-//! The choice of the next run, by weighted fair queueing (Demers, Keshav and Shenker, 1989).
+//! The choice of the next runs, by weighted fair queueing (Demers, Keshav and Shenker, 1989).
 //!
-//! The lane that would have used the least of its share after one more run goes next. A search with a time limit measures the runs.
+//! The lane that would have used the least of its share after one more family goes next. A search with a time limit measures the runs.
 //! One with only a number of seeds takes their work from the first run instead, so that it is the same every time.
+//!
+//! One job runs an entire family, so a search has no more snapshots than jobs.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
-use super::{lanes::Lane, options::Options};
+use super::{families::Families, lanes::Lane, options::Options};
 
 /// The real time of one system call under the supervisor. It only orders the first runs of the lanes.
 const SECONDS_PER_CALL: f64 = 30e-6;
 
 struct Account {
     weight: f64,
-    /// The mean time of a run, or an estimate before the first has ended.
-    seconds: f64,
+    families: Families,
+    /// The number of the families that have been dealt, and their work in system calls.
     started: u64,
-    measured: u64,
+    started_cost: u64,
+    /// The work and the real time of those that have ended.
+    measured_cost: u64,
+    measured: Duration,
+}
+
+impl Account {
+    /// Returns the time that it would have used after its next family, relative to its share.
+    fn finish(&self) -> f64 {
+        let seconds_per_call = match self.measured_cost {
+            0 => SECONDS_PER_CALL,
+            cost => self.measured.as_secs_f64() / cost as f64,
+        };
+        (self.started_cost + self.families.cost(self.started)) as f64 * seconds_per_call
+            / self.weight
+    }
 }
 
 pub(super) struct Queue<'a> {
     options: &'a Options,
     accounts: Vec<Account>,
-    /// The number of runs that have been dealt, also to other shards.
-    dealt: u64,
+    /// The numbers of the families and of the runs that have been dealt, also to other shards.
+    dealt_families: u64,
+    dealt_runs: u64,
 }
 
-/// The address of one plan.
-#[derive(Clone, Copy, Debug, PartialEq)]
+/// The address of the plans of one family.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Ticket {
     pub(super) lane: usize,
-    pub(super) number: u64,
-    /// The position of the run in the search, from one.
+    pub(super) family: u64,
+    pub(super) numbers: Range<u64>,
+    /// The position of its first run in the search, from one.
     pub(super) position: u64,
 }
 
@@ -38,50 +57,58 @@ impl<'a> Queue<'a> {
     pub(super) fn new(lanes: &[Lane], options: &'a Options) -> Self {
         let account = |lane: &Lane| Account {
             weight: lane.weight,
-            seconds: lane.cost as f64 * SECONDS_PER_CALL,
+            families: lane.families,
             started: 0,
-            measured: 0,
+            started_cost: 0,
+            measured_cost: 0,
+            measured: Duration::ZERO,
         };
-        Self { options, accounts: lanes.iter().map(account).collect(), dealt: 0 }
+        let accounts = lanes.iter().map(account).collect();
+        Self { options, accounts, dealt_families: 0, dealt_runs: 0 }
     }
 
     pub(super) fn next(&mut self) -> Option<Ticket> {
         let shard = self.options.shard;
         let Some(seeds) = self.options.seeds else {
             // Shards measure different times, so they share each lane, and not one series of runs.
-            let ticket = self.deal()?;
-            return Some(Ticket { number: ticket.number * shard.count + shard.index, ..ticket });
+            return self.deal(|started| started * shard.count + shard.index, u64::MAX);
         };
 
-        while self.dealt < seeds {
-            let ticket = self.deal()?;
-            if (ticket.position - 1) % shard.count == shard.index {
+        while self.dealt_runs < seeds {
+            let ticket = self.deal(|started| started, seeds - self.dealt_runs)?;
+            if (self.dealt_families - 1) % shard.count == shard.index {
                 return Some(ticket);
             }
         }
         None
     }
 
-    fn deal(&mut self) -> Option<Ticket> {
-        let finish =
-            |account: &Account| (account.started + 1) as f64 * account.seconds / account.weight;
+    /// `family_after` takes the number of families that the lane has had.
+    fn deal(&mut self, family_after: impl Fn(u64) -> u64, max_runs: u64) -> Option<Ticket> {
         let accounts = self.accounts.iter_mut().enumerate();
         let (lane, account) =
-            accounts.min_by(|(_, one), (_, other)| finish(one).total_cmp(&finish(other)))?;
+            accounts.min_by(|(_, one), (_, other)| one.finish().total_cmp(&other.finish()))?;
 
+        let family = family_after(account.started);
         account.started += 1;
-        self.dealt += 1;
-        Some(Ticket { lane, number: account.started - 1, position: self.dealt })
+        account.started_cost += account.families.cost(family);
+
+        let first = account.families.numbers(family).start;
+        let runs = account.families.size(family).min(max_runs);
+        let position = self.dealt_runs + 1;
+        self.dealt_families += 1;
+        self.dealt_runs += runs;
+        Some(Ticket { lane, family, numbers: first..first + runs, position })
     }
 
-    /// Notes the real time that a run has taken.
-    pub(super) fn charge(&mut self, ticket: Ticket, time: Duration) {
+    /// Notes the real time that the runs of a ticket have taken.
+    pub(super) fn charge(&mut self, ticket: &Ticket, time: Duration) {
         if self.options.seeds.is_some() {
             return;
         }
 
         let account = &mut self.accounts[ticket.lane];
-        account.measured += 1;
-        account.seconds += (time.as_secs_f64() - account.seconds) / account.measured as f64;
+        account.measured_cost += account.families.cost(ticket.family);
+        account.measured += time;
     }
 }

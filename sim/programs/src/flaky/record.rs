@@ -88,6 +88,10 @@ pub(super) struct Record {
     pub(super) stalls: Vec<Stall>,
     /// Its work in system calls.
     pub(super) cost: u64,
+    /// The hash of its system calls and its output.
+    pub(super) hash: u64,
+    /// Whether it has gone on from the snapshot of another run.
+    pub(super) is_branch: bool,
     /// In an explained run: the lines that describe its stalls and its threads, and the timeline of the explained test.
     pub(super) details: Vec<String>,
     pub(super) timeline: Vec<Period>,

@@ -42,8 +42,8 @@ pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String
         })?;
 
     let name = subject.full_name(&saved.test);
-    let watcher =
-        Watcher { subject, meter: &Meter::default(), deadline: None, explained: Some(&saved.test) };
+    let meter = Meter::default();
+    let watcher = Watcher { explained: Some(&saved.test), ..Watcher::new(subject, &meter) };
     let record = match watcher.run(&saved.plan) {
         Ok(record) => record,
         Err(Abandoned::Cancelled) => return Ok(Replay { name, result: Replayed::Interrupted }),

@@ -17,7 +17,13 @@ pub struct Report {
     pub date: Date,
     /// The number of runs, each of some or all tests, without the experiments that have named the causes.
     pub runs: u64,
-    /// The real time of those runs.
+    /// The number of those runs that have started their runner. The others have branched from a snapshot.
+    #[serde(default)]
+    pub starts: u64,
+    /// A hash of all that the programs have done in those runs. Two searches with the same runs have the same one.
+    #[serde(default)]
+    pub hash: u32,
+    /// The real time of the runs.
     pub seconds: f64,
     /// Whether a signal has ended the search early.
     pub is_interrupted: bool,

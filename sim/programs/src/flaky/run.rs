@@ -14,11 +14,12 @@ use super::{
     record::{Activity, Failure, Outcome, Record, TestRun, WHOLE, identity_of},
     report::Period,
     subject::Subject,
+    watcher::Watcher,
 };
 use crate::{
     exec::{
         Ending,
-        job::Execution,
+        job::{Execution, scheduler_seed_of},
         race::describe,
         runner::{
             interface::{Instrumentation, Tests},
@@ -50,6 +51,8 @@ pub(super) struct Run<'a> {
     meter: &'a Meter,
     /// The test whose threads are described.
     explained: Option<&'a str>,
+    skips_teardown: bool,
+    is_branch: bool,
     plan: &'a Plan,
     execution: Execution<'a>,
     instrumentation: Option<Instrumentation>,
@@ -89,17 +92,14 @@ fn describe_ending(ending: &Ending) -> String {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(
-        subject: &'a Subject,
-        plan: &'a Plan,
-        execution: Execution<'a>,
-        meter: &'a Meter,
-        explained: Option<&'a str>,
-    ) -> Self {
+    pub(super) fn new(watcher: &Watcher<'a>, plan: &'a Plan, execution: Execution<'a>) -> Self {
+        let Watcher { subject, meter, explained, skips_teardown, .. } = *watcher;
         Self {
             subject,
             meter,
             explained,
+            skips_teardown,
+            is_branch: false,
             plan,
             execution,
             instrumentation: subject.instrument(&plan.selection),
@@ -139,12 +139,15 @@ impl<'a> Run<'a> {
 
             let is_overdue = self.execution.supervisor.usage().uptime > self.last_event + timeout;
             if let Some(ending) = ending.or(is_overdue.then_some(Ending::TimedOut(timeout))) {
+                self.read_report(&ending);
+                self.blame(&ending);
                 break ending;
+            }
+            if self.skips_teardown && self.has_only_teardown_left() {
+                break Ending::Exited(0);
             }
         };
 
-        self.read_report(&ending);
-        self.blame(&ending);
         if !self.subject.has_single_tests {
             self.meter.update(|progress| progress.results += 1);
         }
@@ -161,9 +164,24 @@ impl<'a> Run<'a> {
             not_checked: std::mem::take(&mut run.output.not_checked),
             stalls: std::mem::take(&mut run.stalls),
             cost,
+            hash: run.output.hash,
+            is_branch: self.is_branch,
             details: describe(run),
             timeline: self.timeline,
         })
+    }
+
+    /// Returns whether each selected test has its result, and none has failed. The rest of the run may add to a failure.
+    fn has_only_teardown_left(&self) -> bool {
+        let Tests::Only(selected) = &self.plan.selection.tests else { return false };
+        let has_result = |name: &String| {
+            self.indexes.get(name).is_some_and(|index| self.tests[*index].outcome.is_some())
+        };
+        self.running.is_empty()
+            && self.failures == 0
+            && self.errors.is_empty()
+            && self.instrumentation.as_ref().is_some_and(|changes| changes.report_path.is_none())
+            && selected.iter().rev().all(has_result)
     }
 
     fn read(&mut self, event: Event) {
@@ -319,9 +337,9 @@ impl<'a> Run<'a> {
         let usage = supervisor.usage();
         let test = &mut self.tests[index];
 
-        // The start of the runner gets no stall, so that all of them can pay.
+        // The start of the runner gets no stall, so that all of them can pay, and so that a family shares it.
         if self.begins == 0 {
-            supervisor.restart_counts();
+            self.is_branch = supervisor.branch(scheduler_seed_of(self.plan.threads.into()));
             supervisor.stall_threads(&self.plan.stalling(), self.explained.is_some());
         }
         self.begins += 1;

@@ -12,6 +12,7 @@ use harness::{Date, interrupt, low_level::text::count};
 use super::{
     lanes::{self, Source},
     options::{Meter, Options, Phase},
+    origin::Origin,
     plan::{Plan, derive},
     queue::Queue,
     record::{WHOLE, identity_of},
@@ -41,6 +42,9 @@ const MAX_QUOTED_LINES: usize = 15;
 
 /// A test must fail this many runs to count as broken. One that fails half of its runs does so once in 256 searches.
 const MIN_RUNS_OF_BROKEN: u64 = 8;
+/// In a family, one run in this many has its runner's teardown, which can cost more than a test. A family gets about as many times
+/// more runs than cold starts would give it, so teardowns are hardly rarer than with those.
+const TEARDOWN_INTERVAL: u64 = 8;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -70,6 +74,8 @@ pub(crate) fn search(
         command: target.command.clone(),
         date,
         runs: 0,
+        starts: 0,
+        hash: 0,
         seconds: 0.0,
         is_interrupted: false,
         tests: Vec::new(),
@@ -119,7 +125,7 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn watcher<'s>(&'s self, subject: &'s Subject, deadline: Option<Instant>) -> Watcher<'s> {
-        Watcher { subject, meter: self.meter, deadline, explained: None }
+        Watcher { deadline, ..Watcher::new(subject, self.meter) }
     }
 
     /// Runs each test once, however long that takes, and returns the programs that have a wanted test.
@@ -281,6 +287,8 @@ impl Search<'_> {
 
         let tally = tally.into_inner().unwrap_or_else(PoisonError::into_inner);
         report.runs = tally.runs;
+        report.starts = tally.starts;
+        report.hash = tally.hash;
         report.seconds = self.started.elapsed().as_secs_f64();
         report.not_checked.clone_from(&tally.not_checked);
 
@@ -323,14 +331,8 @@ impl Search<'_> {
 
         parallel::map(&own, self.options.jobs, |(index, saved)| {
             let member = &members[*index];
-            self.run_plan(
-                *index,
-                member,
-                0,
-                member.without_missing_tests(&saved.plan),
-                None,
-                tally,
-            );
+            let plan = member.without_missing_tests(&saved.plan);
+            self.run_plan(*index, member, 0, plan, self.watcher(&member.subject, None), tally);
         });
         own
     }
@@ -362,7 +364,8 @@ impl Search<'_> {
             });
             let plan =
                 plan.all_redrawn(derive(self.options.seed, &format!("retry {round}")), self.date);
-            self.run_plan(index, member, u64::MAX, plan, Some(deadline), tally);
+            let watcher = self.watcher(&member.subject, Some(deadline));
+            self.run_plan(index, member, u64::MAX, plan, watcher, tally);
         }
     }
 
@@ -386,16 +389,11 @@ impl Search<'_> {
         member: &Member,
         position: u64,
         plan: Plan,
-        deadline: Option<Instant>,
+        watcher: Watcher<'_>,
         tally: &Mutex<Tally>,
     ) {
         let mut runs = Vec::new();
-        let result = survey::run_all(
-            self.watcher(&member.subject, deadline),
-            plan,
-            &member.survey.reported,
-            &mut runs,
-        );
+        let result = survey::run_all(watcher, plan, &member.survey.reported, &mut runs);
 
         let mut tally = lock(tally);
         for (plan, record) in &runs {
@@ -434,18 +432,22 @@ impl Search<'_> {
             while has_time() {
                 let Some(ticket) = lock(&queue).next() else { break };
                 let lane = &lanes[ticket.lane];
-                let plan = sources[lane.subject].plan(lane, ticket.lane, ticket.number);
+                let member = &members[lane.subject];
+                let is_shared = lane.families.size(ticket.family) > 1;
+                let origin = (is_shared && options.has_prefix_cache).then(Origin::default);
 
                 let began = Instant::now();
-                self.run_plan(
-                    lane.subject,
-                    &members[lane.subject],
-                    ticket.position,
-                    plan,
-                    deadline,
-                    tally,
-                );
-                lock(&queue).charge(ticket, began.elapsed());
+                let runs = (ticket.position..).zip(ticket.numbers.clone());
+                for (position, number) in runs.take_while(|_| has_time()) {
+                    let plan = sources[lane.subject].plan(lane, ticket.lane, ticket.family, number);
+                    let watcher = Watcher {
+                        origin: origin.as_ref(),
+                        skips_teardown: is_shared && !number.is_multiple_of(TEARDOWN_INTERVAL),
+                        ..self.watcher(&member.subject, deadline)
+                    };
+                    self.run_plan(lane.subject, member, position, plan, watcher, tally);
+                }
+                lock(&queue).charge(&ticket, began.elapsed());
             }
         });
     }

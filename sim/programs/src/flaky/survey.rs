@@ -21,6 +21,8 @@ const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
 const WAITS_OF_RUNNER: u64 = 3;
 /// A test with more system calls, which take seconds, shares no run with the entire suite. The others would get too few runs.
 pub(super) const MAX_SHARED_COST: u64 = 100_000;
+/// A start with fewer system calls, such as that of Rust or Go, saves too little for the hash seeds and cores that its runs would share.
+const MIN_SHARED_START: u64 = 1_000;
 
 pub(super) struct TestProfile {
     pub(super) name: String,
@@ -53,13 +55,15 @@ pub(super) struct Survey {
     pub(super) activities: BTreeMap<String, Activity>,
     /// The work of a run without a test, in system calls.
     pub(super) start_cost: u64,
+    /// Whether that start is worth a snapshot.
+    pub(super) shares_start: bool,
     pub(super) clock: Option<ClockProfile>,
 }
 
 /// Runs a plan. If a test ends that run, the tests that have not had their turn get another, and so on. `names` has all tests, as
 /// far as they are known.
 pub(super) fn run_all(
-    watcher: Watcher<'_>,
+    mut watcher: Watcher<'_>,
     plan: Plan,
     names: &[String],
     runs: &mut Vec<(Plan, Record)>,
@@ -99,6 +103,9 @@ pub(super) fn run_all(
             }
         }
         runs.push((current, record));
+
+        // A further run has other tests, and must not evict the snapshot of the plan's family.
+        watcher.origin = None;
     }
     Ok(())
 }
@@ -141,6 +148,7 @@ impl Survey {
         };
 
         let cost_of_tests: u64 = first.single_tests().map(|test| test.activity.cost).sum();
+        let start_cost = first.cost.saturating_sub(cost_of_tests).max(1);
         Ok(Self {
             names,
             reported: tests.clone().map(|test| test.name.clone()).collect(),
@@ -150,7 +158,8 @@ impl Survey {
                 .chain(&first.tests[..1])
                 .map(|test| (test.name.clone(), test.activity))
                 .collect(),
-            start_cost: first.cost.saturating_sub(cost_of_tests).max(1),
+            start_cost,
+            shares_start: watcher.subject.abilities.reports_begin && start_cost >= MIN_SHARED_START,
             clock: None,
             runs,
         })

@@ -13,7 +13,7 @@ const MAX_NOT_CHECKED: usize = 64;
 
 /// A class of plans. The earlier ones give the simpler explanations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Family {
+pub(super) enum Class {
     Plain,
     Delayed,
     Drawn,
@@ -21,7 +21,7 @@ pub(super) enum Family {
     Stepped,
 }
 
-impl Family {
+impl Class {
     fn of(plan: &Plan) -> Self {
         match plan.stalls {
             _ if !plan.clock.steps.is_empty() => Self::Stepped,
@@ -48,15 +48,15 @@ pub(super) struct Sighting {
 /// The runs in which a test has had one failure.
 pub(super) struct Symptom {
     pub(super) identity: String,
-    pub(super) sightings: BTreeMap<Family, Sighting>,
+    pub(super) sightings: BTreeMap<Class, Sighting>,
 }
 
 #[derive(Default)]
 pub(super) struct TestTally {
     pub(super) passes: u64,
     pub(super) is_skipped: bool,
-    /// By family, a run that it has passed.
-    passing: BTreeMap<Family, Example>,
+    /// By class, a run that it has passed.
+    passing: BTreeMap<Class, Example>,
     pub(super) symptoms: Vec<Symptom>,
     /// The calls that the simulator has refused in a run that it has failed.
     pub(super) refused: Vec<String>,
@@ -80,7 +80,7 @@ impl TestTally {
         self.passes > 0 && !self.symptoms.is_empty()
     }
 
-    fn add_failure(&mut self, failure: &Failure, family: Family, example: Example) {
+    fn add_failure(&mut self, failure: &Failure, class: Class, example: Example) {
         let identity = failure.identity();
         let is_known = |symptom: &Symptom| symptom.identity == identity;
         if !self.symptoms.iter().any(is_known) && self.symptoms.len() < MAX_SYMPTOMS {
@@ -90,7 +90,7 @@ impl TestTally {
         let position = self.symptoms.iter().position(is_known);
         let sightings = &mut self.symptoms[position.unwrap_or(MAX_SYMPTOMS - 1)].sightings;
         let first = || Sighting { example: example.clone(), failure: failure.clone(), count: 0 };
-        let sighting = sightings.entry(family).or_insert_with(first);
+        let sighting = sightings.entry(class).or_insert_with(first);
         if position.is_some() && example.position < sighting.example.position {
             *sighting = Sighting { count: sighting.count, ..first() };
         }
@@ -103,6 +103,10 @@ pub(super) struct Tally {
     /// By the position of its program, and by its name.
     tests: BTreeMap<usize, BTreeMap<String, TestTally>>,
     pub(super) runs: u64,
+    /// The number of those runs that have had a cold start.
+    pub(super) starts: u64,
+    /// The sum of their hashes, which does not depend on their order.
+    pub(super) hash: u32,
     /// The number of tests that have both passed and failed.
     pub(super) suspects: usize,
     pub(super) not_checked: Vec<String>,
@@ -129,11 +133,13 @@ impl Tally {
         is_counted: impl Fn(&str) -> bool,
     ) {
         self.runs += 1;
+        self.starts += u64::from(!record.is_branch);
+        self.hash = self.hash.wrapping_add(record.hash as u32);
         for gap in &record.not_checked {
             self.note_gap(gap.clone());
         }
 
-        let family = Family::of(plan);
+        let class = Class::of(plan);
         let example = Example { position, plan: Arc::new(plan.clone()) };
         let tests = self.tests.entry(subject).or_default();
         for test in record.tests.iter().filter(|test| is_counted(&test.name)) {
@@ -144,13 +150,12 @@ impl Tally {
                 Some(Outcome::Skipped) => tally.is_skipped = true,
                 Some(Outcome::Passed) => {
                     tally.passes += 1;
-                    if tally.passing.get(&family).is_none_or(|earlier| position < earlier.position)
-                    {
-                        tally.passing.insert(family, example.clone());
+                    if tally.passing.get(&class).is_none_or(|earlier| position < earlier.position) {
+                        tally.passing.insert(class, example.clone());
                     }
                 }
                 Some(Outcome::Failed(failure)) => {
-                    tally.add_failure(failure, family, example.clone());
+                    tally.add_failure(failure, class, example.clone());
                     if tally.refused.is_empty() {
                         tally.refused.clone_from(&test.refused);
                     }

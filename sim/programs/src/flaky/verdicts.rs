@@ -11,6 +11,7 @@ use harness::Date;
 use super::{
     diagnosis::{Case, Diagnosis, diagnose},
     options::{Meter, Options},
+    origin::Origin,
     plan::Plan,
     record::WHOLE,
     report::{Cause, Finding, Rate, Report, TestReport, Verdict},
@@ -133,7 +134,8 @@ impl Judge<'_> {
     /// Runs the experiments on each distinct failure of a test.
     fn examine(&self, test: Test<'_>, time: Duration, jobs: usize) -> Examination {
         let tally = test.tally.expect("a suspect has results");
-        let subject = &self.members[test.member].subject;
+        let Member { subject, survey, .. } = &self.members[test.member];
+        let shares_start = survey.shares_start && self.options.has_prefix_cache;
         let deadline = deadline_after(time);
 
         let mut examination = Examination::default();
@@ -141,12 +143,11 @@ impl Judge<'_> {
             let mut is_confirmed = false;
             for sighting in symptom.sightings.values() {
                 if !is_confirmed {
+                    let origin = shares_start.then(Origin::default);
                     let case = Case {
                         watcher: Watcher {
-                            subject,
-                            meter: self.meter,
-                            deadline: None,
-                            explained: None,
+                            origin: origin.as_ref(),
+                            ..Watcher::new(subject, self.meter)
                         },
                         test: test.name,
                         identity: &sighting.failure.identity(),

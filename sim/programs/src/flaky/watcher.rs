@@ -2,9 +2,11 @@
 
 use std::time::Instant;
 
-use harness::interrupt;
+use harness::{guest::PrefixCache, interrupt};
 
-use super::{options::Meter, plan::Plan, record::Record, run::Run, subject::Subject};
+use super::{
+    options::Meter, origin::Origin, plan::Plan, record::Record, run::Run, subject::Subject,
+};
 use crate::exec::{
     input::RecordedInput,
     job::{Observation, Variation},
@@ -21,6 +23,10 @@ pub(super) struct Watcher<'a> {
     pub(super) deadline: Option<Instant>,
     /// The test whose threads are described. That takes a trace, which is slow.
     pub(super) explained: Option<&'a str>,
+    /// Without this, the run has a cold start.
+    pub(super) origin: Option<&'a Origin>,
+    /// Whether the run ends with its last test, if all have passed. It then has no result outside its tests.
+    pub(super) skips_teardown: bool,
 }
 
 pub(super) enum Abandoned {
@@ -30,13 +36,38 @@ pub(super) enum Abandoned {
     Error(String),
 }
 
-impl Watcher<'_> {
+impl<'a> Watcher<'a> {
+    /// Returns one whose runs have a cold start, and go on to their end.
+    pub(super) fn new(subject: &'a Subject, meter: &'a Meter) -> Self {
+        Self {
+            subject,
+            meter,
+            deadline: None,
+            explained: None,
+            origin: None,
+            skips_teardown: false,
+        }
+    }
+
     fn is_cancelled(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
             || interrupt::received().is_some()
     }
 
     pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
+        let cache = self.origin.map(|origin| origin.cache_for(plan));
+        match self.run_with(plan, cache) {
+            // The error may be the cache's, as when the host has no room for a copy of the snapshot.
+            Err(Abandoned::Error(_)) if self.origin.is_some() => self.run_with(plan, None),
+            result => result,
+        }
+    }
+
+    fn run_with(
+        &self,
+        plan: &Plan,
+        prefix_cache: Option<PrefixCache>,
+    ) -> Result<Record, Abandoned> {
         let subject = self.subject;
         let mut instrumentation = subject.instrument(&plan.selection);
         let arguments = instrumentation.as_ref().map(|changes| changes.arguments.clone());
@@ -48,16 +79,18 @@ impl Watcher<'_> {
             separator: None,
         }));
 
+        let family = plan.family();
         let replaced = subject.program.invocation.arguments.len();
         let variation = Variation {
             arguments: arguments.as_deref().map(|arguments| (replaced, arguments)),
             variables: &variables,
-            entropy: Some(plan.entropy.into()),
+            entropy: Some(family.entropy.into()),
             start: Some(plan.clock.start.0),
             has_own_timeout: true,
+            prefix_cache,
         };
         let schedule =
-            Schedule::listed(plan.threads.into(), None, Vec::new()).with_lines(plan.traces_lines);
+            Schedule::listed(family.threads.into(), None, Vec::new()).with_lines(plan.traces_lines);
         let is_explained = self.explained.is_some();
         let observation = Observation {
             traces: is_explained,
@@ -68,8 +101,7 @@ impl Watcher<'_> {
         let input = RecordedInput::of(&[]).open();
         let record =
             subject.program.job.execute(&schedule, &observation, &variation, input, |execution| {
-                Run::new(subject, plan, execution, self.meter, self.explained)
-                    .run_to_end(&|| self.is_cancelled())
+                Run::new(self, plan, execution).run_to_end(&|| self.is_cancelled())
             });
 
         // A signal may also have reached the programs.

@@ -49,7 +49,9 @@ impl Supervisor {
         match *self {}
     }
 
-    pub(crate) fn restart_counts(&mut self) {}
+    pub(crate) fn branch(&mut self, _: u64) -> bool {
+        match *self {}
+    }
 
     pub(crate) fn begin_test(&mut self, _: u64) {}
 

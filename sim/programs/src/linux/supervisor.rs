@@ -201,9 +201,12 @@ impl Supervisor {
         self.kernel.begin_watch(files)
     }
 
-    /// Makes the order of threads, and the counts that identify a stall, independent of the start of the runner.
-    pub(crate) fn restart_counts(&mut self) {
-        self.kernel.threads.restart_counts();
+    /// Ends the start of a runner, which runs may share. The order of threads now follows this seed, and the counts that identify a stall
+    /// start again. Returns whether the processes come from the snapshot of another run.
+    pub(crate) fn branch(&mut self, scheduler_seed: u64) -> bool {
+        let is_restored = self.kernel.session.branch();
+        self.kernel.threads.restart_counts(scheduler_seed);
+        is_restored
     }
 
     /// Notes that a test begins, whose random numbers follow this seed.

@@ -101,9 +101,9 @@ fn family_shares_its_boot_and_nothing_later() {
     assert_ne!(later(&first), later(&sibling));
 }
 
-/// Returns a child of a process that runs the server without a tracer.
-fn find_snapshot(parent: u32) -> Option<String> {
-    let threads = fs::read_dir(format!("/proc/{parent}/task")).ok()?.flatten();
+/// Returns the children of a process that run Python without a tracer.
+pub(super) fn snapshots_of(parent: u32) -> Vec<String> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
     let children: String =
         threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
 
@@ -111,7 +111,7 @@ fn find_snapshot(parent: u32) -> Option<String> {
         let status = fs::read_to_string(format!("/proc/{child}/status")).unwrap_or_default();
         ["Name:\tpython3", "State:\tS", "TracerPid:\t0\n"].iter().all(|line| status.contains(line))
     };
-    children.split_whitespace().find(is_snapshot).map(str::to_owned)
+    children.split_whitespace().filter(is_snapshot).map(str::to_owned).collect()
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn no_snapshot_outlives_a_sweep_that_is_killed() {
         directory.command("run test.toml --seeds 16").stdout(Stdio::null()).spawn().unwrap();
     let snapshot = loop {
         assert!(sweep.try_wait().unwrap().is_none(), "the sweep has taken no snapshot");
-        match find_snapshot(sweep.id()) {
+        match snapshots_of(sweep.id()).pop() {
             Some(snapshot) => break snapshot,
             None => std::thread::sleep(Duration::from_millis(10)),
         }

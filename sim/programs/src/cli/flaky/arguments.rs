@@ -56,6 +56,9 @@ pub(in crate::cli) struct Flaky {
     /// The directory of saved failures and of the report.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     pub(super) directory: PathBuf,
+    /// Start the runner again for every run, without snapshots of earlier ones.
+    #[arg(long)]
+    pub(super) no_prefix_cache: bool,
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
@@ -132,6 +135,7 @@ impl Flaky {
             },
             test: self.test.clone(),
             shrink_time: self.shrink_time,
+            has_prefix_cache: !self.no_prefix_cache,
             directory: Some(self.directory.clone()),
             ..defaults
         }

@@ -45,6 +45,8 @@ pub(super) fn merge(shards: &[ShardFile], directory: &Path) -> Merged {
         command: first.command.clone(),
         date: first.date,
         runs: reports().map(|report| report.runs).fold(0, u64::saturating_add),
+        starts: reports().map(|report| report.starts).fold(0, u64::saturating_add),
+        hash: reports().map(|report| report.hash).fold(0, u32::wrapping_add),
         seconds: reports().map(|report| report.seconds).fold(0.0, f64::max),
         is_interrupted: false,
         tests,

@@ -68,7 +68,6 @@ class Randomness:
     """
 
     def __init__(self) -> None:
-        self.base = random.getrandbits(64)
         self.is_seeded = False
         self.state: object = None
         for name in ("seed", "setstate"):
@@ -81,9 +80,10 @@ class Randomness:
 
         return call
 
-    def begin(self, test: str) -> None:
+    def begin(self) -> None:
+        """Must follow the event, from which on the kernel's random bytes are those of this test and this run."""
         if not self.is_seeded:
-            seed(f"{self.base} {test}")
+            seed(urandom(16))
         self.state = getstate()
 
     def end(self) -> None:
@@ -126,8 +126,8 @@ class Run:
             self.events.write(dumps({"event": event, **fields}, ensure_ascii=False).encode("utf-8") + b"\n")
 
     def begin(self, test: str) -> None:
-        self.randomness.begin(test)
         self.write("begin", test=test)
+        self.randomness.begin()
 
     def end(self, test: str, event: str, message: str = "", place: str | None = None) -> None:
         self.randomness.end()

@@ -34,7 +34,9 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
     };
     let out_of_time = "no time was left; raise --shrink-time, or search it alone with --test";
 
-    let mut lab = match first_failing_run(case) {
+    // A replay has a cold start, so both the first experiment and the last must have one.
+    let cold = Watcher { deadline: None, origin: None, ..case.watcher };
+    let mut lab = match first_failing_run(Case { watcher: cold, ..case }) {
         Ok(Some((plan, record))) => Lab::new(case, plan, record),
         Err(Abandoned::Cancelled) if is_stepped => return unconfirmed(),
         _ if is_stepped => return Diagnosis::Dismissed(None),
@@ -46,6 +48,7 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
             );
         }
     };
+    let confirmed = lab.plan.clone();
     if is_stepped && !clock::confirm(&mut lab) {
         return if lab.is_cut_short() { unconfirmed() } else { Diagnosis::Dismissed(None) };
     }
@@ -59,7 +62,19 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
     // A failure that needs a stall has shown that by a run. Any other conclusion may rest on a run that was abandoned.
     let is_proven = !lab.is_cut_short() || matches!(lab.plan.stalls, Stalls::Listed(_));
     let condition = if is_proven { condition } else { Condition::new(Cause::Unknown, out_of_time) };
-    Diagnosis::Found(Box::new(explain(&lab, condition)), Box::new(lab.plan))
+
+    let has_failure = |record: &Record| case.failed_in(record).is_some();
+    let explained = Watcher { explained: Some(case.test), ..cold }.run(&lab.plan);
+    let explained = explained.ok().filter(has_failure);
+    if explained.is_none()
+        && lab.record.is_branch
+        && cold.run(&lab.plan).is_ok_and(|record| !has_failure(&record))
+    {
+        let summary = "its experiments differ from a cold start; search it with --no-prefix-cache";
+        let finding = Finding::of_failure(Cause::Unknown, summary, failure);
+        return Diagnosis::Found(Box::new(finding), Box::new(confirmed));
+    }
+    Diagnosis::Found(Box::new(explain(&lab, condition, explained)), Box::new(lab.plan))
 }
 
 fn unconfirmed() -> Diagnosis {
@@ -96,12 +111,8 @@ fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
     of_order.map_or_else(|| streams::find_condition(lab), Ok)
 }
 
-/// Runs the final plan with a trace, which describes its threads.
-fn explain(lab: &Lab<'_>, condition: Condition) -> Finding {
-    let case = lab.case;
-    let watcher = Watcher { deadline: None, explained: Some(case.test), ..case.watcher };
-    let explained = watcher.run(&lab.plan).ok().filter(|record| case.failed_in(record).is_some());
-
+/// `explained` is a run of the final plan with a trace, which describes its threads.
+fn explain(lab: &Lab<'_>, condition: Condition, explained: Option<Record>) -> Finding {
     let failure = lab.victim().failure().expect("the test has failed");
     let mut finding = Finding {
         margin_us: condition.margin_us,

@@ -81,8 +81,14 @@ pub(super) fn isolate(lab: &mut Lab<'_>) -> bool {
             as usize
     };
 
-    // A clock at a boundary was chosen, and no draw would find it again.
     (0..draws).any(|_| {
+        // The many draws of stalls share one start.
+        if alone.stalls != Stalls::None {
+            let sibling = alone.sibling(lab.draw_seed());
+            return lab.adopt(sibling);
+        }
+
+        // A clock at a boundary was chosen, and no draw would find it again.
         let mut plan = lab.redrawn(&alone);
         if !alone.clock.steps.is_empty() {
             plan.clock = alone.clock.clone();

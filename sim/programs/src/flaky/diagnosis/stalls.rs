@@ -23,10 +23,8 @@ const MAX_RACE_STALL: Duration = Duration::from_millis(1);
 const PRECISION_DIVISOR: u64 = 100;
 
 fn plan_of(plan: &Plan, candidate: &Candidate) -> Plan {
-    Plan {
-        threads: candidate.seed as u32,
-        ..plan.with_stalls(Stalls::Listed(candidate.stalls.clone()))
-    }
+    plan.with_seeds(candidate.seed as u32, plan.entropy)
+        .with_stalls(Stalls::Listed(candidate.stalls.clone()))
 }
 
 fn capped(stalls: &[Stall], cap_us: u64) -> Vec<Stall> {

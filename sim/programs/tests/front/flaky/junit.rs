@@ -8,7 +8,7 @@ use crate::{
     skip,
 };
 
-const LAUNCHER: &str = "/usr/share/java/junit-platform-console-standalone.jar";
+pub(super) const LAUNCHER: &str = "/usr/share/java/junit-platform-console-standalone.jar";
 const JAVA_SUITE: &str = r#"import org.junit.jupiter.api.*;
 class ATest {
     @Test void crashes() { Runtime.getRuntime().halt(3); }
@@ -50,21 +50,25 @@ fn flaky_results_come_from_junit_files() {
     run("old.xml").assert_error("has written no JUnit report to old.xml");
 }
 
-#[test]
-#[ignore = "needs JUnit; run by `cargo verify --all`"]
-fn runner_junit_console_reports_each_test() {
-    if !can_run(&["java", "javac"]) {
-        return;
-    }
+/// Compiles a source into `out`, unless JUnit is missing.
+pub(super) fn project(source: &str) -> Option<Directory> {
+    let directory = can_run(&["java", "javac"]).then(Directory::new)?;
     if !Path::new(LAUNCHER).exists() {
-        return skip(&format!("{LAUNCHER} is missing"));
+        skip(&format!("{LAUNCHER} is missing"));
+        return None;
     }
-    let directory = Directory::new();
-    directory.write("ATest.java", JAVA_SUITE);
+
+    directory.write("ATest.java", source);
     let mut compiler = Command::new("javac");
     compiler.args(["-cp", LAUNCHER, "-d", "out", "ATest.java"]).current_dir(directory.path(""));
     Output::of(&mut compiler).exits_with(0);
+    Some(directory)
+}
 
+#[test]
+#[ignore = "needs JUnit; run by `cargo verify --all`"]
+fn runner_junit_console_reports_each_test() {
+    let Some(directory) = project(JAVA_SUITE) else { return };
     let command = format!("java -jar {LAUNCHER} -cp out --scan-classpath --details tree");
     let report =
         directory.run(&format!("flaky --json --seeds 1 --causes order -- {command}")).json();

@@ -8,6 +8,7 @@ mod junit;
 mod node;
 mod outputs;
 mod python;
+mod starts;
 
 use serde_json::Value;
 

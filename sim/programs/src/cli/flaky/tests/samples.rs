@@ -13,6 +13,8 @@ pub(super) fn report(tests: Vec<TestReport>) -> Report {
         command: vec!["pytest".into()],
         date: "2030-01-01".parse().unwrap(),
         runs: 120,
+        starts: 120,
+        hash: 0,
         seconds: 2.0,
         is_interrupted: false,
         tests,

@@ -126,8 +126,8 @@ impl Threads {
     }
 
     /// Makes all further choices, and the counts that identify a stall, independent of the calls so far.
-    pub(crate) fn restart_counts(&mut self) {
-        self.reseed(self.choices.seed());
+    pub(crate) fn restart_counts(&mut self, seed: u64) {
+        self.reseed(seed);
         self.stalls.lines.restart_counts();
         for thread in self.threads.values_mut() {
             thread.position.calls = 0;

@@ -358,6 +358,18 @@ impl Session {
         self.allow_snapshot();
     }
 
+    /// Marks a checkpoint after which no two runs are alike, and leaves the cache. Returns whether that has restored a snapshot.
+    pub(crate) fn branch(&self) -> bool {
+        self.checkpoint();
+        let has_snapshot = |head: &Head| {
+            head.playback.as_ref().is_some_and(|playback| playback.base.snapshot.get().is_some())
+        };
+        let is_restored = self.0.borrow().head.as_ref().is_some_and(has_snapshot);
+
+        self.leave_cache();
+        is_restored
+    }
+
     /// Leaves the cache, and lends the real processes to an operation that is not part of the run.
     pub(in crate::linux::platform) fn inspect<T>(
         &self,
