@@ -1,6 +1,8 @@
 //! The shrinking of a failing run to the stalls that it needs.
 //!
-//! A stall at every pass of one place is tried first. It names no thread and no pass, so it can stand for a list of which no part can be
+//! The stalls that follow the failure go first, because a test runner goes on to its other tests.
+//!
+//! A stall at every pass of one place is tried next. It names no thread and no pass, so it can stand for a list of which no part can be
 //! removed, because each stall keeps the counts of the next.
 //!
 //! Otherwise delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002) removes most. What it leaves often only
@@ -25,7 +27,7 @@ const LAST_PLACES: usize = 8;
 /// The least length of such a stall. The others' work in the window may include a few round trips.
 const MIN_REPEATED_US: u64 = 2_000;
 /// The number of its first and of its last passes that are then tried alone. One pass shows the race more clearly.
-const OUTER_PASSES: usize = 3;
+const OUTER_PASSES: usize = 6;
 
 /// A seed of the order of threads, with a list of stalls.
 #[derive(Clone)]
@@ -66,10 +68,15 @@ impl<'a> Shrinker<'a> {
     }
 
     pub(crate) fn shrink(mut self) -> Shrunk {
+        if self.best.stalls.is_empty() || self.adopt_first([self.with_stalls(Vec::new())]).is_some()
+        {
+            return self.finish();
+        }
+
+        self.remove_tail();
         let all = self.best.stalls.clone();
-        let needs_stalls =
-            !all.is_empty() && self.adopt_first([self.with_stalls(Vec::new())]).is_none();
-        if needs_stalls && !self.try_every_pass(&[]) {
+        if !self.try_every_pass(&[]) {
+            self.remove_head();
             self.remove_chunks();
             if !self.try_every_pass(&last_places(&all)) {
                 self.shrink_by_variants(&all);
@@ -96,6 +103,27 @@ impl<'a> Shrinker<'a> {
         }
     }
 
+    /// Bisects for the shortest prefix of a long list. A prefix repeats the run up to its end, so the outcome is nearly monotonic.
+    fn remove_tail(&mut self) {
+        let mut too_few = 0;
+        while self.best.stalls.len() > LAST_PLACES.max(too_few + 1) && !self.is_cut_short {
+            let middle = (too_few + self.best.stalls.len()) / 2;
+            if self.adopt_first([self.with_stalls(self.best.stalls[..middle].to_vec())]).is_none() {
+                too_few = middle;
+            }
+        }
+    }
+
+    /// Tries the last stall of a long list alone, then the last two, and so on by doubling.
+    fn remove_head(&mut self) {
+        let Candidate { seed, stalls } = self.best.clone();
+        if stalls.len() > LAST_PLACES {
+            let lengths = (0..stalls.len().ilog2()).map(|doublings| 1 << doublings);
+            let suffixes = lengths.map(|length| stalls[stalls.len() - length..].to_vec());
+            self.adopt_first(suffixes.map(|stalls| Candidate { seed, stalls }));
+        }
+    }
+
     /// Tries each of the last places alone, at every pass, unless it is among `tried`. Returns whether one has the failure.
     fn try_every_pass(&mut self, tried: &[Stall]) -> bool {
         if self.best.stalls.len() < 2 {
@@ -111,7 +139,11 @@ impl<'a> Shrinker<'a> {
         let passes = self.best.stalls.clone();
         let is_outer =
             |index: &usize| *index < OUTER_PASSES || passes.len() - index <= OUTER_PASSES;
-        let outer = (0..passes.len()).filter(is_outer).map(|index| alone(&passes[index]));
+
+        // One pass may have to outlast the work that the others did during all of them.
+        let length_us = passes.iter().map(|stall| stall.length_us).sum::<u64>().min(LENGTHS_US[0]);
+        let outer = (0..passes.len()).filter(is_outer);
+        let outer = outer.map(|index| alone(&Stall { length_us, ..passes[index].clone() }));
         if passes.len() > 1 && self.adopt_first(outer).is_none() {
             self.best = alone(&places[position]);
         }
@@ -265,7 +297,10 @@ fn unbound(mut stalls: Vec<Stall>) -> Vec<Stall> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::{
+        sync::atomic::{AtomicUsize, Ordering},
+        time::Duration,
+    };
 
     use super::*;
 
@@ -320,6 +355,22 @@ mod tests {
     fn shrinking_replaces_many_passes_of_one_place_by_every_pass() {
         assert_eq!(shrink_lines(&[2, 9, 17]), ["file=a.py line=5 pass=every us=2000"]);
         assert_eq!(shrink_lines(&[2]), ["file=a.py line=5 pass=2 us=100"]);
+    }
+
+    #[test]
+    fn shrinking_takes_few_runs_for_an_early_failure_in_a_long_list() {
+        let runs = AtomicUsize::new(0);
+        let trial = |candidate: &Candidate| {
+            runs.fetch_add(1, Ordering::Relaxed);
+            let is_needed = |stall: &Stall| stall.pass == Occurrence::Nth(150);
+            candidate.stalls.iter().any(is_needed).then(|| candidate.stalls.clone())
+        };
+        let failed = Candidate { seed: 0, stalls: stalls(1_000) };
+        let deadline = Instant::now() + Duration::from_secs(3_600);
+
+        let shrunk = Shrinker::new(failed, &trial, 1, deadline, &mut |_| {}).shrink();
+        assert_eq!(shrunk.candidate.stalls, stalls(150)[149..]);
+        assert!(runs.into_inner() <= 12);
     }
 
     #[test]
