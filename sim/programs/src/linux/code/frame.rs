@@ -5,6 +5,7 @@ use std::fmt;
 use harness::low_level::text::one_line;
 
 use super::runtime::is_runtime_library;
+use crate::host::aliases::PROJECT;
 
 /// The number of characters of a function's name that a frame shows.
 const MAX_NAME_CHARS: usize = 100;
@@ -90,7 +91,11 @@ impl Frame {
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Line(SourceLine { file, number }) => write!(f, "{}:{number}", one_line(file)),
+            Self::Line(SourceLine { file, number }) => {
+                // The user knows the project's files by their paths within it.
+                let within = file.strip_prefix(PROJECT).and_then(|rest| rest.strip_prefix('/'));
+                write!(f, "{}:{number}", one_line(within.unwrap_or(file)))
+            }
             Self::Offset { module, offset } => write!(f, "{}+{offset:#x}", one_line(module)),
         }
     }

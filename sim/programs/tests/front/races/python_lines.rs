@@ -83,6 +83,15 @@ fn python_child_process_is_traced() {
 }
 
 #[test]
+fn python_source_is_quoted_from_a_linked_directory() {
+    if can_run(&[PYTHON]) {
+        let directory = with_linked_cache();
+        directory.write("cache/tally.py", benchmark_source("atomicity_tally.py"));
+        assert_finds_the_tally(&directory, &format!("{PYTHON} -S cache/tally.py"));
+    }
+}
+
+#[test]
 fn python_coverage_tool_keeps_its_trace_function() {
     const COVERED: &str = "import sys, threading
 seen = []

@@ -1,6 +1,6 @@
 //! The descriptions of where a thread is, in the user's own lines. They only read, so an explained run is the same as any other.
 
-use harness::guest::ROOT;
+use harness::guest::{InodeKind, ROOT};
 
 use super::runtimes::RUNTIMES;
 use crate::linux::{
@@ -92,10 +92,24 @@ impl Kernel {
         quoted(source.lines().nth((*number as usize).checked_sub(1)?)?)
     }
 
+    /// Returns the target of a path that passes through a link of the node's. The working directory has those for large directories.
+    fn linked_path(&self, path: &str) -> Option<String> {
+        let mut ends = path.match_indices('/').map(|(end, _)| end).skip(1).chain([path.len()]);
+        ends.find_map(|end| {
+            let Location::Own(own) = self.namespace.location_of(&path[..end]) else { return None };
+            let InodeKind::Symlink(target) = own.volume.status(&own.path).ok()?.kind else {
+                return None;
+            };
+            target.starts_with('/').then(|| format!("{target}{}", &path[end..]))
+        })
+    }
+
     /// Reads a source file as the program would find it, or else from the host, on which it may have been compiled.
     pub(super) fn read_source(&self, file: &str) -> Option<String> {
         let path = if file.starts_with('/') { file.into() } else { format!("{ROOT}/{file}") };
-        let of_node = match self.namespace.location_of(&path) {
+        let linked = self.linked_path(&path);
+        let file = linked.as_deref().unwrap_or(file);
+        let of_node = match self.namespace.location_of(linked.as_deref().unwrap_or(&path)) {
             Location::Own(own) => own.volume.open(&own.path).ok().and_then(|inode| {
                 let length = inode.length().ok().filter(|length| *length <= MAX_SOURCE_BYTES)?;
                 let mut bytes = vec![0; length as usize];
