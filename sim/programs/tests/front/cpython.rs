@@ -1,8 +1,12 @@
-//! CPython's tests of the system interface, on the real kernel and under `exec`.
+//! CPython's tests of the system interface, on the real kernel and under `exec`; and the stacks of each of its versions.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
-use super::command::can_run;
+use super::{
+    command::can_run,
+    images::{built, succeed},
+    races::python_stacks::assert_hang_shows_python_frames,
+};
 use crate::skip;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/front/cpython/compare.py");
@@ -24,4 +28,23 @@ fn system_tests_pass_or_are_reported() {
     }
     println!("{report}");
     assert!(output.status.success(), "the simulated Linux differs too much, or silently");
+}
+
+#[test]
+#[ignore = "installs eight versions of Python; run by `cargo verify --long`"]
+fn stack_is_read_in_each_version() {
+    if !can_run(&["micromamba"]) {
+        return;
+    }
+    for version in ["3.9", "3.10", "3.11", "3.12", "3.13", "3.13t", "3.14", "3.14t"] {
+        let install = |prefix: &Path| {
+            let mut micromamba = Command::new("micromamba");
+            micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
+            micromamba.arg(format!("python={}", version.trim_end_matches('t')));
+            micromamba.args(version.ends_with('t').then_some("python-freethreading"));
+            succeed(micromamba.arg("--prefix").arg(prefix));
+        };
+        let python = built(&format!("python-{version}"), &[], install).join("bin/python3");
+        assert_hang_shows_python_frames(python.to_str().unwrap());
+    }
 }

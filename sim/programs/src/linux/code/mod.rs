@@ -2,6 +2,7 @@
 //!
 //! | Module | Finds |
 //! | --- | --- |
+//! | [`cpython_exports`] | The state and the version of CPython |
 //! | [`dispatch_table`] | The table through which CPython reaches the code of each bytecode |
 //! | [`functions`], [`go`] | The bounds of functions, in tables that stripping leaves |
 //! | [`interpreter`] | The dynamic loader that a program names |
@@ -10,6 +11,7 @@
 //! | [`stores`](mod@stores) | The memory that an instruction writes |
 //! | [`symbols`], [`unwind`] | The frames of a stack, with their source lines |
 
+mod cpython_exports;
 mod dispatch_table;
 mod elf;
 mod exports;
@@ -25,6 +27,7 @@ mod symbols;
 mod unwind;
 
 pub(crate) use self::{
+    cpython_exports::{PythonExports, PythonVersion},
     dispatch_table::EvalLoop,
     exports::exported_functions,
     frame::{Frame, Origin, SourceLine},

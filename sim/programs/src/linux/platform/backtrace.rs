@@ -4,7 +4,11 @@ use std::ops::Range;
 
 use zerocopy::IntoBytes as _;
 
-use super::{code_map::code_mappings, live_thread::LiveThread, processes::Processes};
+use super::{
+    code_map::{CodeMapping, code_mappings},
+    live_thread::LiveThread,
+    processes::Processes,
+};
 use crate::linux::{
     abi::PAGE_BYTES,
     code::{Frame, FrameRegisters, Symbols},
@@ -18,7 +22,15 @@ const MAX_RETURNS: usize = 16;
 
 /// Returns the frames of a thread, from the innermost. Its program has the path `executable` in the simulation.
 pub(super) fn backtrace(real: &Processes, thread: &LiveThread, executable: &str) -> Vec<Frame> {
-    let mappings = code_mappings(&real.memories, thread.leader, executable);
+    backtrace_within(real, thread, &code_mappings(&real.memories, thread.leader, executable))
+}
+
+/// Like [`backtrace`], up to the first frame that is in none of these mappings.
+pub(super) fn backtrace_within(
+    real: &Processes,
+    thread: &LiveThread,
+    mappings: &[CodeMapping],
+) -> Vec<Frame> {
     let read = |address| thread.thread.read_value(address).ok();
     let mut cache = real.symbols.borrow_mut();
 

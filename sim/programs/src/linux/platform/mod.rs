@@ -29,6 +29,7 @@ mod processes;
 mod program_copy;
 mod protection;
 mod ptrace;
+mod python_stack;
 mod python_tracer;
 mod seccomp;
 mod shared_memory;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::Memories};
-use crate::linux::code::Symbols;
+use crate::linux::code::{PythonExports, Symbols};
 
 /// The number of a thread or a memory, in the order of their creation.
 pub(super) type Handle = u32;
@@ -20,6 +20,8 @@ pub(super) struct Processes {
     pub(super) borrowers: BTreeSet<RealThread>,
     /// The symbols that reports have needed, by the names of their modules and the starts of their mappings.
     pub(super) symbols: RefCell<BTreeMap<(String, u64), Symbols>>,
+    /// Whether the files that reports have met are CPython, by their paths and their names. A process's own has one path for all.
+    pub(super) python_exports: RefCell<BTreeMap<(String, String), Option<PythonExports>>>,
     /// The CPU time of the processes that have ended.
     past_cpu_time: Duration,
 }

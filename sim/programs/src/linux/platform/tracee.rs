@@ -21,6 +21,7 @@ use super::{
     processes::Handle,
     program_copy::while_busy,
     ptrace::{NO_CALL, SYSCALL},
+    python_stack::python_stack,
     python_tracer::{Attachment, attach},
     seccomp::Filter,
     shared_memory::SharedMemory,
@@ -273,6 +274,10 @@ impl Tracee {
 
     pub(crate) fn backtrace(&self, executable: &str) -> Vec<Frame> {
         self.session.inspect(|real| backtrace(real, &real.threads[&self.handle], executable))
+    }
+
+    pub(crate) fn python_stack(&self, executable: &str) -> Vec<Frame> {
+        self.session.inspect(|real| python_stack(real, &real.threads[&self.handle], executable))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Stalls at instructions: what they find, how they are reported, and that a program cannot tell.
 
 pub(super) mod python_lines;
+pub(super) mod python_stacks;
 
 use std::{fs, process::Command};
 

@@ -173,7 +173,8 @@ impl Runtime for CPython {
         Passage::Stalls
     }
 
-    fn stack(&self, _kernel: &Kernel, _thread: Id) -> Vec<Frame> {
-        Vec::new()
+    fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame> {
+        let executable = &kernel.process_of(thread).memory.program().executable;
+        kernel.existing_thread(thread).tracee.python_stack(executable)
     }
 }
