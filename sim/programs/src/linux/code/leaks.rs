@@ -19,7 +19,7 @@ use object::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    elf::Elf,
+    elf::{Elf, position},
     points::{Code, opcode_address},
 };
 
@@ -93,7 +93,7 @@ impl Leaks {
             return Self::default();
         }
 
-        let evidence = elf.as_ref().and_then(Evidence::of).unwrap_or_default();
+        let evidence = elf.as_ref().map(Evidence::of).unwrap_or_default();
         let mut leaks = Self::default();
         for (index, leak) in occurrences.into_iter().enumerate() {
             if evidence.decoded.contains(&leak.position)
@@ -125,19 +125,23 @@ struct Evidence {
 }
 
 impl Evidence {
-    fn of(elf: &Elf<'_>) -> Option<Self> {
-        let Code { displacement, functions, .. } = Code::of(elf)?;
-        let position = |address: u64| address.wrapping_sub(displacement);
+    fn of(elf: &Elf<'_>) -> Self {
+        let Code { segments, functions, .. } = Code::of(elf);
+        let position = |address| position(&segments, address);
 
         let symbols = elf.symbols().chain(elf.dynamic_symbols());
         let named =
             symbols.filter(|symbol| symbol.kind() == SymbolKind::Text && symbol.is_definition());
         let called = functions.iter().flat_map(|function| &function.callees).copied();
         let decoded = functions.iter().flat_map(|function| &function.leaks).copied();
-        Some(Self {
-            decoded: decoded.map(position).collect(),
-            entries: named.map(|symbol| symbol.address()).chain(called).map(position).collect(),
-        })
+        Self {
+            decoded: decoded.filter_map(position).collect(),
+            entries: named
+                .map(|symbol| symbol.address())
+                .chain(called)
+                .filter_map(position)
+                .collect(),
+        }
     }
 
     /// Returns whether the nearest entry before a leak reaches it. A path ends at a call, which may never return.

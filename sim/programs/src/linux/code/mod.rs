@@ -2,7 +2,10 @@
 //!
 //! | Module | Finds |
 //! | --- | --- |
+//! | [`calls`] | The call that precedes a return address |
+//! | [`coverage`] | The share of the code that has no points |
 //! | [`cpython_exports`] | The state and the version of CPython |
+//! | [`debug_info`] | DWARF, also if it is compressed or in other files |
 //! | [`dispatch_table`] | The table through which CPython reaches the code of each bytecode |
 //! | [`functions`], [`go`] | The bounds of functions, in tables that stripping leaves |
 //! | [`interpreter`] | The dynamic loader that a program names |
@@ -11,7 +14,10 @@
 //! | [`stores`](mod@stores) | The memory that an instruction writes |
 //! | [`symbols`], [`unwind`] | The frames of a stack, with their source lines |
 
+mod calls;
+mod coverage;
 mod cpython_exports;
+mod debug_info;
 mod dispatch_table;
 mod elf;
 mod exports;
@@ -27,8 +33,11 @@ mod symbols;
 mod unwind;
 
 pub(crate) use self::{
+    calls::{CallTarget, MAX_CALL_BYTES, is_stub},
     cpython_exports::{PythonExports, PythonVersion},
+    debug_info::DebugFiles,
     dispatch_table::EvalLoop,
+    elf::CodeSegment,
     exports::exported_functions,
     frame::{Frame, Origin, SourceLine},
     interpreter::Interpreter,

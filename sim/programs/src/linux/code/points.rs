@@ -13,11 +13,12 @@
 use std::ops::Range;
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
-use object::{LittleEndian, Object as _, ObjectSection as _, read::elf::ProgramHeader as _};
+use object::{Object as _, ObjectSection as _};
 use zerocopy::{FromBytes, Immutable, IntoBytes, little_endian::U32};
 
 use super::{
-    elf::{Elf, displacement, first_variable, text_segment},
+    coverage::rejected_percent,
+    elf::{CodeSegment, Elf, first_variable, position, positions},
     functions::{UnwindTable, containing},
     go::GoTable,
     runtime::{is_go_runtime, standard_library},
@@ -77,8 +78,9 @@ impl Group {
 /// The points of a file, and the place of its code.
 #[derive(Default)]
 pub(crate) struct Analysis {
-    /// The address of the executable segment, minus its position in the file.
-    pub(crate) displacement: u64,
+    pub(crate) segments: Vec<CodeSegment>,
+    /// The share of its code that the rules reject.
+    pub(crate) rejected_percent: u8,
     /// Whether its functions keep their goroutine in r14.
     pub(crate) has_goroutines: bool,
     /// Each is in ascending order.
@@ -88,17 +90,17 @@ pub(crate) struct Analysis {
 impl Analysis {
     /// Analyzes a file. One that is malformed has no points.
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        Elf::parse(bytes).ok().and_then(|elf| Self::of_elf(&elf)).unwrap_or_default()
-    }
+        let Ok(elf) = Elf::parse(bytes) else { return Self::default() };
+        let Code { segments, has_goroutines, functions } = Code::of(&elf);
 
-    fn of_elf(elf: &Elf<'_>) -> Option<Self> {
-        let Code { displacement, has_goroutines, functions } = Code::of(elf)?;
-
-        let mut analysis = Self { displacement, has_goroutines, ..Self::default() };
+        let accepted = Vec::from_iter(functions.iter().map(|function| function.addresses.clone()));
+        let rejected_percent = rejected_percent(&elf, &segments, &accepted);
+        let mut analysis =
+            Self { segments, rejected_percent, has_goroutines, groups: Default::default() };
         for (group, point) in functions.into_iter().flat_map(|function| function.points) {
             analysis.groups[group.index()].push(point);
         }
-        Some(analysis)
+        analysis
     }
 
     pub(crate) fn points(&self, group: Group) -> &[Point] {
@@ -111,23 +113,31 @@ impl Analysis {
         })
     }
 
-    /// Returns its two fields, the sizes of the groups, and their points.
+    /// Returns its small fields, the sizes of its lists, and their entries.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let sizes = self.groups.each_ref().map(Vec::len);
         [
-            [self.displacement, self.has_goroutines.into()].as_bytes(),
+            &[self.rejected_percent, self.has_goroutines.into()],
+            self.segments.len().as_bytes(),
             sizes.as_bytes(),
+            self.segments.as_bytes(),
             self.groups.concat().as_bytes(),
         ]
         .concat()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let ([displacement, has_goroutines], rest) = <[u64; 2]>::read_from_prefix(bytes).ok()?;
-        let (sizes, mut rest) = <[usize; GROUPS]>::read_from_prefix(rest).ok()?;
+        let (&[rejected_percent, has_goroutines], rest) = bytes.split_first_chunk()?;
+        let (count, rest) = usize::read_from_prefix(rest).ok()?;
+        let (sizes, rest) = <[usize; GROUPS]>::read_from_prefix(rest).ok()?;
+        let (segments, mut rest) = <[CodeSegment]>::ref_from_prefix_with_elems(rest, count).ok()?;
 
-        let mut analysis =
-            Self { displacement, has_goroutines: has_goroutines != 0, ..Self::default() };
+        let mut analysis = Self {
+            segments: segments.to_vec(),
+            rejected_percent,
+            has_goroutines: has_goroutines != 0,
+            groups: Default::default(),
+        };
         for (points, size) in analysis.groups.iter_mut().zip(sizes) {
             let (stored, remainder) = <[Point]>::ref_from_prefix_with_elems(rest, size).ok()?;
             *points = stored.to_vec();
@@ -139,14 +149,14 @@ impl Analysis {
 
 /// The functions of a file that hold no data, in ascending order. The other fields are those of its [`Analysis`].
 pub(super) struct Code {
-    pub(super) displacement: u64,
+    pub(super) segments: Vec<CodeSegment>,
     has_goroutines: bool,
     pub(super) functions: Vec<Function>,
 }
 
 impl Code {
-    pub(super) fn of(elf: &Elf<'_>) -> Option<Self> {
-        let mut sweep = Sweep::new(elf)?;
+    pub(super) fn of(elf: &Elf<'_>) -> Self {
+        let mut sweep = Sweep::new(elf);
         let mut accepted = Vec::new();
 
         let go = GoTable::read(elf);
@@ -186,7 +196,7 @@ impl Code {
             end_of_previous = addresses.end;
             true
         });
-        Some(Self { displacement: sweep.displacement, has_goroutines, functions: accepted })
+        Self { segments: sweep.segments, has_goroutines, functions: accepted }
     }
 }
 
@@ -206,35 +216,32 @@ pub(super) struct Function {
     pub(super) callees: Vec<u64>,
 }
 
-/// The decoding of a file's executable segment.
+/// The decoding of a file's executable segments.
 struct Sweep<'a> {
-    code: &'a [u8],
-    start: u64,
-    displacement: u64,
+    file: &'a [u8],
+    segments: Vec<CodeSegment>,
     /// The addresses of the variables that change while the program runs.
     variables: Range<u64>,
     /// The stubs through which it calls libraries, which are no place in its source.
     stubs: Vec<u64>,
-    /// The addresses within the segment that instructions read, and those that they only compute.
+    /// The addresses within the segments that instructions read, and those that they only compute.
     loads: Vec<u64>,
     pointers: Vec<u64>,
 }
 
 impl<'a> Sweep<'a> {
-    fn new(elf: &Elf<'a>) -> Option<Self> {
-        let text = text_segment(elf)?;
+    fn new(elf: &Elf<'a>) -> Self {
         let stubs = elf
             .sections()
             .filter(|section| section.name().is_ok_and(|name| name.starts_with(".plt")));
-        Some(Self {
-            code: text.data(LittleEndian, elf.data()).ok()?,
-            start: text.p_vaddr(LittleEndian),
-            displacement: displacement(text),
+        Self {
+            file: elf.data(),
+            segments: CodeSegment::all(elf),
             variables: first_variable(elf).unwrap_or(u64::MAX)..u64::MAX,
             stubs: stubs.map(|section| section.address()).collect(),
             loads: Vec::new(),
             pointers: Vec::new(),
-        })
+        }
     }
 
     fn function(
@@ -244,8 +251,7 @@ impl<'a> Sweep<'a> {
         is_runtime: bool,
     ) -> Option<Function> {
         u32::try_from(addresses.end).ok().filter(|_| !self.stubs.contains(&addresses.start))?;
-        let position = |address: u64| Some(address.checked_sub(self.start)? as usize);
-        let code = self.code.get(position(addresses.start)?..position(addresses.end)?)?;
+        let code = self.file.get(positions(&self.segments, addresses)?)?;
 
         let decoder = Decoder::with_ip(64, code, addresses.start, DecoderOptions::NONE);
         let instructions: Vec<_> = decoder.into_iter().collect();
@@ -308,7 +314,7 @@ impl<'a> Sweep<'a> {
         let address = instruction.memory_displacement64();
         if !is_fixed
             || !has_memory_operand(instruction)
-            || address.wrapping_sub(self.start) >= self.code.len() as u64
+            || position(&self.segments, address).is_none()
         {
             return;
         }
@@ -437,7 +443,7 @@ pub(super) fn opcode_address(instruction: &Instruction) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::linux::code::Symbols;
+    use crate::linux::code::{DebugFiles, Symbols};
 
     #[test]
     fn analysis_reads_back_from_its_encoding() {
@@ -455,16 +461,17 @@ mod tests {
 
         // The headers of the segments are at the start, and those of the sections at the end.
         let length = intact.len();
-        for position in (0..700).chain(length - 2_000..length).step_by(29) {
+        for damaged in (0..700).chain(length - 2_000..length).step_by(29) {
             let mut bytes = intact.clone();
-            bytes[position] = 0xff;
+            bytes[damaged] = 0xff;
 
             let analysis = Analysis::of(&bytes);
             for point in Group::all().flat_map(|group| analysis.points(group)) {
-                let position = point.offset().wrapping_sub(analysis.displacement);
+                let position = position(&analysis.segments, point.offset()).unwrap();
                 assert_eq!(bytes[position as usize], point.first_byte);
             }
-            assert_eq!(Symbols::of(&bytes).frames("true", 0x2400).len(), 1);
+            let symbols = Symbols::of(&bytes, DebugFiles::NONE);
+            assert_eq!(symbols.frames("true", 0x2400, DebugFiles::NONE).len(), 1);
         }
     }
 }

@@ -1,13 +1,12 @@
 //! The functions and the source lines of a file's instructions: from DWARF, or else from Go's table, or else from the symbols.
 
-use std::{io::Read as _, ops::Range, rc::Rc};
+use std::ops::Range;
 
-use flate2::read::ZlibDecoder;
-use gimli::{Dwarf, EndianRcSlice, LittleEndian};
-use object::{CompressionFormat, Object as _, ObjectSection as _, ObjectSymbol as _, SymbolKind};
+use object::{Object as _, ObjectSymbol as _, SymbolKind};
 
 use super::{
-    elf::{Elf, displacement, text_segment},
+    debug_info::{DebugFiles, DebugInfo},
+    elf::{CodeSegment, Elf},
     frame::{Frame, Origin},
     functions::{UnwindTable, containing},
     go::GoTable,
@@ -15,44 +14,27 @@ use super::{
     unwind::{FrameRegisters, ReadWord},
 };
 
-/// The maximum size of a section of debug information, once it is decompressed.
-const MAX_SECTION_BYTES: u64 = 1 << 30;
-
 #[derive(Default)]
 pub(crate) struct Symbols {
-    /// The address of the executable segment, minus its position in the file.
-    pub(crate) displacement: u64,
-    dwarf: Option<addr2line::Context<EndianRcSlice<LittleEndian>>>,
+    pub(crate) segments: Vec<CodeSegment>,
+    dwarf: Option<DebugInfo>,
     go: Option<GoTable>,
     names: Vec<(Range<u64>, String)>,
     unwinding: UnwindTable,
 }
 
-fn debug_section(elf: &Elf<'_>, name: &str) -> Option<Vec<u8>> {
-    let section = elf.section_by_name(name)?.compressed_data().ok()?;
-    match section.format {
-        CompressionFormat::None => Some(section.data.to_vec()),
-        CompressionFormat::Zlib => {
-            let mut bytes = Vec::new();
-            ZlibDecoder::new(section.data).take(MAX_SECTION_BYTES).read_to_end(&mut bytes).ok()?;
-            Some(bytes)
-        }
-        _ => None,
-    }
-}
-
 impl Symbols {
     /// Reads a file. One that is malformed has no symbols.
-    pub(crate) fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn of(bytes: &[u8], files: DebugFiles<'_>) -> Self {
         let Ok(elf) = Elf::parse(bytes) else { return Self::default() };
 
-        let dwarf = Dwarf::load(|section| {
-            let bytes = debug_section(&elf, section.name()).unwrap_or_default();
-            Ok(EndianRcSlice::new(Rc::from(bytes), LittleEndian))
-        });
+        // A separate file has the DWARF and the symbols, but not the contents of the other sections.
+        let separate = files.separate(&elf);
+        let separate = separate.as_deref().and_then(|bytes| Elf::parse(bytes).ok());
+        let debug = separate.as_ref().unwrap_or(&elf);
 
         let mut names = Vec::new();
-        for symbol in elf.symbols().chain(elf.dynamic_symbols()) {
+        for symbol in debug.symbols().chain(elf.dynamic_symbols()) {
             if let (SymbolKind::Text, 1.., Ok(name)) = (symbol.kind(), symbol.size(), symbol.name())
             {
                 names.push((
@@ -64,12 +46,23 @@ impl Symbols {
         names.sort_by_key(|(addresses, _)| addresses.start);
 
         Self {
-            displacement: text_segment(&elf).map_or(0, displacement),
-            dwarf: dwarf.and_then(addr2line::Context::from_dwarf).ok(),
+            segments: CodeSegment::all(&elf),
+            dwarf: DebugInfo::of(debug),
             go: GoTable::read(&elf),
             names,
             unwinding: UnwindTable::read(&elf),
         }
+    }
+
+    /// Returns the start of the function that has an instruction, if the unwinding table lists that.
+    pub(crate) fn function_start(&self, offset: u64) -> Option<u64> {
+        containing(&self.unwinding.functions, offset).map(|(addresses, _)| addresses.start)
+    }
+
+    /// Returns whether [`caller`](Self::caller) is more than a guess. Go always keeps a frame pointer.
+    pub(crate) fn can_unwind(&self, offset: u64) -> bool {
+        self.function_start(offset).is_some()
+            || self.go.as_ref().is_some_and(|go| containing(&go.functions, offset).is_some())
     }
 
     pub(crate) fn caller(
@@ -82,7 +75,7 @@ impl Symbols {
     }
 
     /// Returns the frames of an instruction of this module, from the innermost function that is inlined there.
-    pub(crate) fn frames(&self, module: &str, offset: u64) -> Vec<Frame> {
+    pub(crate) fn frames(&self, module: &str, offset: u64, files: DebugFiles<'_>) -> Vec<Frame> {
         let in_go = self.go.as_ref().and_then(|go| go.locate(offset));
         let frame = |function: Option<String>, line: Option<(&str, u32)>| {
             let unnamed = Frame::without_symbols(module, offset);
@@ -104,13 +97,19 @@ impl Symbols {
             }
         };
 
+        let symbol = || {
+            let (_, name) = containing(&self.names, offset)?;
+            Some(addr2line::demangle_auto(name.into(), None).into_owned())
+        };
+
         let mut frames = Vec::new();
-        if let Some(Ok(mut inlined)) =
-            self.dwarf.as_ref().map(|dwarf| dwarf.find_frames(offset).skip_all_loads())
+        if let Some(mut inlined) = self.dwarf.as_ref().and_then(|dwarf| dwarf.frames(offset, files))
         {
             while let Ok(Some(addr2line::Frame { function, location, .. })) = inlined.next() {
-                let name =
-                    function.and_then(|function| Some(function.demangle().ok()?.into_owned()));
+                let name = match function {
+                    Some(function) => function.demangle().ok().map(Into::into),
+                    None => symbol(),
+                };
                 frames.push(frame(
                     name,
                     location.and_then(|location| location.file.zip(location.line)),
@@ -124,10 +123,6 @@ impl Symbols {
         if let Some((function, file, line)) = in_go {
             return vec![frame(Some(function.into()), Some((file, line)))];
         }
-        let symbol = containing(&self.names, offset);
-        vec![frame(
-            symbol.map(|(_, name)| addr2line::demangle_auto(name.into(), None).into_owned()),
-            None,
-        )]
+        vec![frame(symbol(), None)]
     }
 }

@@ -270,6 +270,11 @@ impl Recorder {
         if self.is_command {
             self.emit(Event::Gap(gap.clone()));
         }
+        self.report_for_run(gap);
+    }
+
+    /// Like [`report`](Self::report), for a limit of the search. It cannot have broken the test that is running, so that does not list it.
+    pub(crate) fn report_for_run(&mut self, gap: String) {
         if self.gaps.len() < MAX_GAPS && self.gaps.insert(gap.clone()) {
             self.step.gaps.push(gap);
         }

@@ -1,6 +1,11 @@
 //! The code that a process has mapped, with the analyses of its files.
 
-use std::{fs, ops::Range, os::unix::fs::MetadataExt as _, sync::Arc};
+use std::{
+    fs::{self, File},
+    ops::Range,
+    os::unix::fs::{FileExt as _, MetadataExt as _},
+    sync::Arc,
+};
 
 use super::{
     analyses::{Analyses, read_code_file},
@@ -9,7 +14,7 @@ use super::{
 };
 use crate::{
     host::cache::EntryKind,
-    linux::code::{Analysis, is_runtime_library},
+    linux::code::{Analysis, CodeSegment, is_runtime_library},
 };
 
 static POINTS: Analyses<Analysis> = Analyses::new(
@@ -21,8 +26,10 @@ static POINTS: Analyses<Analysis> = Analyses::new(
 
 /// The name of a library among the node's own files, whose real mapping has no path.
 const OWN_LIBRARY: &str = "library";
+/// A file is listed if this much of its code has no points. Cryptographic libraries and JavaScript engines have less in assembly.
+const MIN_LISTED_PERCENT: u8 = 25;
 
-/// The code of an executable or a library in a process.
+/// One mapping of the code of an executable or a library. Those of one file share its analysis.
 #[derive(Clone)]
 pub(crate) struct Module {
     pub(crate) name: String,
@@ -43,6 +50,8 @@ pub(crate) struct CodeMap {
     pub(crate) modules: Vec<Module>,
     /// The executable memory that has no file.
     pub(crate) generated: Vec<Range<u64>>,
+    /// The descriptions of the files whose code gets few breakpoints, or none. A runtime's libraries are left out.
+    pub(crate) gaps: Vec<String>,
 }
 
 /// An executable mapping.
@@ -53,16 +62,42 @@ pub(super) struct CodeMapping {
     pub(super) file: Option<CodeFile>,
 }
 
+#[derive(PartialEq)]
 pub(super) struct CodeFile {
     pub(super) name: String,
     /// The path by which this process opens it.
     pub(super) path: String,
+    /// Whether it is a copy of the process's executable.
+    pub(super) is_program: bool,
 }
 
 impl CodeMapping {
     /// Returns the address of its file's offset zero.
     pub(super) fn bias(&self, displacement: u64) -> u64 {
         self.addresses.start.wrapping_sub(self.position).wrapping_sub(displacement)
+    }
+
+    /// Like [`bias`](Self::bias), for whichever of its file's segments it shows. `mappings` are all those of its process.
+    pub(super) fn bias_among(&self, segments: &[CodeSegment], mappings: &[Self]) -> Option<u64> {
+        // Two segments can start in one page of the file. Only the true bias then fits both of their mappings.
+        let siblings = || mappings.iter().filter(|other| other.file == self.file);
+        let fits = |bias: &u64| {
+            siblings().filter(|other| other.biases(segments).any(|own| own == *bias)).count()
+        };
+        self.biases(segments).max_by_key(fits)
+    }
+
+    fn biases(&self, segments: &[CodeSegment]) -> impl Iterator<Item = u64> {
+        let shown = segments.iter().filter(|segment| segment.has_page(self.position));
+        shown.map(|segment| self.bias(segment.displacement()))
+    }
+
+    /// Reads the code at an address from its file, in which it has no breakpoints.
+    pub(super) fn original<const BYTES: usize>(&self, address: u64) -> Option<[u8; BYTES]> {
+        let position = self.position + address.checked_sub(self.addresses.start)?;
+        let mut code = [0; BYTES];
+        File::open(&self.file.as_ref()?.path).ok()?.read_exact_at(&mut code, position).ok()?;
+        Some(code)
     }
 }
 
@@ -87,11 +122,11 @@ pub(super) fn code_mappings(
     code_mappings_with(process, |inode| {
         let link = format!("/proc/{}/exe", process.0);
         if fs::metadata(&link).is_ok_and(|metadata| metadata.ino() == inode) {
-            return Some(CodeFile { name: module_name(executable), path: link });
+            return Some(CodeFile { name: module_name(executable), path: link, is_program: true });
         }
         let memory =
             memories.values().find(|memory| memory.inode().is_ok_and(|own| own == inode))?;
-        Some(CodeFile { name: OWN_LIBRARY.into(), path: memory.path() })
+        Some(CodeFile { name: OWN_LIBRARY.into(), path: memory.path(), is_program: false })
     })
 }
 
@@ -112,7 +147,7 @@ pub(super) fn code_mappings_with(
             "" if start != Some(REGION) => None,
             name if name.starts_with("/memfd:") => Some(own_file(inode)?),
             name if name.starts_with('/') && !name.ends_with(" (deleted)") => {
-                Some(CodeFile { name: module_name(name), path: name.into() })
+                Some(CodeFile { name: module_name(name), path: name.into(), is_program: false })
             }
             _ => return None,
         };
@@ -133,24 +168,49 @@ pub(super) fn read_code_map(
     has_runtime: bool,
 ) -> CodeMap {
     let mut map = CodeMap::default();
-    for mapping in code_mappings(memories, process, executable) {
+    let mappings = code_mappings(memories, process, executable);
+    for mapping in &mappings {
         let Some(file) = &mapping.file else {
-            map.generated.push(mapping.addresses);
+            map.generated.push(mapping.addresses.clone());
             continue;
         };
-
-        if !mapping.is_writable
-            && (has_runtime || !is_runtime_library(&file.name))
-            && let Some(analysis) = POINTS.of(&file.path)
-        {
-            let bias = mapping.bias(analysis.displacement);
-            map.modules.push(Module {
-                name: file.name.clone(),
-                addresses: mapping.addresses,
-                bias,
-                analysis,
-            });
+        let is_runtime = is_runtime_library(&file.name);
+        if is_runtime && !has_runtime {
+            continue;
         }
+
+        let gap = match module_of(mapping, file, &mappings) {
+            Ok(module) => {
+                let percent = module.analysis.rejected_percent;
+                map.modules.push(module);
+                (percent >= MIN_LISTED_PERCENT).then(|| {
+                    format!("{percent}% of {}, which has no unwinding table there, or data among its instructions", file.name)
+                })
+            }
+            Err(reason) => Some(format!("{}, {reason}", file.name)),
+        };
+        let gap = gap.filter(|_| !is_runtime);
+        map.gaps.extend(gap.map(|code| format!("has no stalls at instructions in {code}")));
     }
     map
+}
+
+/// Returns the module that a mapping shows, or why it gets no breakpoints.
+fn module_of(
+    mapping: &CodeMapping,
+    file: &CodeFile,
+    mappings: &[CodeMapping],
+) -> Result<Module, &'static str> {
+    if mapping.is_writable {
+        return Err("whose code is writable");
+    }
+
+    let analysis = POINTS.of(&file.path).ok_or("which is unreadable or too large")?;
+    let bias = mapping.bias_among(&analysis.segments, mappings);
+    Ok(Module {
+        name: file.name.clone(),
+        addresses: mapping.addresses.clone(),
+        bias: bias.ok_or("whose code is not a segment of ELF")?,
+        analysis,
+    })
 }

@@ -61,7 +61,7 @@ pub(super) fn hide_processor(thread: RealThread, base: &Registers) -> Result<(),
         let mut paths = links.into_iter().map(|link| format!("/proc/{}/{link}", thread.0));
         let path =
             paths.find(|path| fs::metadata(path).is_ok_and(|status| status.ino() == inode))?;
-        Some(CodeFile { name: String::new(), path })
+        Some(CodeFile { name: String::new(), path, is_program: false })
     };
 
     let mut result = Ok(());

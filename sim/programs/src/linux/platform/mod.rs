@@ -40,6 +40,7 @@ mod vdso;
 
 pub(crate) use self::{
     affinity::Binding,
+    backtrace::ProcessFiles,
     breakpoints::{DebugRegisters, INT3, Patch},
     cache::Session,
     code_map::Module,

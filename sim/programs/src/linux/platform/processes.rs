@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
+    rc::Rc,
     time::Duration,
 };
 
@@ -18,8 +19,8 @@ pub(super) struct Processes {
     pub(super) memories: Memories,
     /// The leaders of the processes that use the address space of another, as after a vfork.
     pub(super) borrowers: BTreeSet<RealThread>,
-    /// The symbols that reports have needed, by the names of their modules and the starts of their mappings.
-    pub(super) symbols: RefCell<BTreeMap<(String, u64), Symbols>>,
+    /// The symbols that reports have needed, by the paths of their modules and the starts of their mappings.
+    pub(super) symbols: RefCell<BTreeMap<(String, u64), Rc<Symbols>>>,
     /// Whether the files that reports have met are CPython, by their paths and their names. A process's own has one path for all.
     pub(super) python_exports: RefCell<BTreeMap<(String, String), Option<PythonExports>>>,
     /// The CPU time of the processes that have ended.

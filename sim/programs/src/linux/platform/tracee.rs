@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use syscalls::Sysno;
 
 use super::{
-    backtrace::{backtrace, generated_returns},
+    backtrace::{ProcessFiles, Unwinder, generated_returns},
     breakpoints::Patch,
     bytecodes::count_bytecodes,
     cache::{Answer, Session},
@@ -272,12 +272,14 @@ impl Tracee {
         self.session.ask(self.handle, |real, handle| attach(real, *handle))
     }
 
-    pub(crate) fn backtrace(&self, executable: &str) -> Vec<Frame> {
-        self.session.inspect(|real| backtrace(real, &real.threads[&self.handle], executable))
+    pub(crate) fn backtrace(&self, files: &dyn ProcessFiles) -> Vec<Frame> {
+        self.session.inspect(|real| {
+            Unwinder::new(real, &real.threads[&self.handle], files).frames(|_| true)
+        })
     }
 
-    pub(crate) fn python_stack(&self, executable: &str) -> Vec<Frame> {
-        self.session.inspect(|real| python_stack(real, &real.threads[&self.handle], executable))
+    pub(crate) fn python_stack(&self, files: &dyn ProcessFiles) -> Vec<Frame> {
+        self.session.inspect(|real| python_stack(real, &real.threads[&self.handle], files))
     }
 }
 

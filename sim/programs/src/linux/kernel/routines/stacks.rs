@@ -8,14 +8,17 @@ use crate::linux::{
     code::{Frame, Origin, SourceLine},
     kernel::{
         fs::location::Location,
+        memory::address_space::AddressSpace,
         state::Kernel,
         threads::{process::Process, stalls::explanation::quoted, thread::Thread},
     },
-    platform::read_source_file,
+    platform::{ProcessFiles, read_source_file},
 };
 
 /// A larger file is generated, and its lines are not quoted.
 const MAX_SOURCE_BYTES: u64 = 4 << 20;
+/// A file of debug information is read at once, as its module is.
+const MAX_DEBUG_BYTES: u64 = 1 << 30;
 
 /// Returns the frames of the user's code: those with source lines if there are any, and all if every one is the runtime's.
 pub(super) fn own_frames(frames: &[Frame]) -> Vec<&Frame> {
@@ -104,14 +107,23 @@ impl Kernel {
         })
     }
 
-    /// Reads a source file as the program would find it, or else from the host, on which it may have been compiled.
     pub(super) fn read_source(&self, file: &str) -> Option<String> {
+        let bytes = self.read_for_report(file, MAX_SOURCE_BYTES)?;
+        Some(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').into())
+    }
+
+    pub(super) fn files_of(&self, id: Id) -> impl ProcessFiles {
+        Files { kernel: self, memory: &self.process_of(id).memory }
+    }
+
+    /// Reads a file as the program would find it, or else from the host, on which the program may have been compiled.
+    fn read_for_report(&self, file: &str, max_bytes: u64) -> Option<Vec<u8>> {
         let path = if file.starts_with('/') { file.into() } else { format!("{ROOT}/{file}") };
         let linked = self.linked_path(&path);
         let file = linked.as_deref().unwrap_or(file);
         let of_node = match self.namespace.location_of(linked.as_deref().unwrap_or(&path)) {
             Location::Own(own) => own.volume.open(&own.path).ok().and_then(|inode| {
-                let length = inode.length().ok().filter(|length| *length <= MAX_SOURCE_BYTES)?;
+                let length = inode.length().ok().filter(|length| *length <= max_bytes)?;
                 let mut bytes = vec![0; length as usize];
                 inode.read_at(0, &mut bytes).ok().map(|_| bytes)
             }),
@@ -122,9 +134,27 @@ impl Kernel {
         let of_host = || {
             let real =
                 self.namespace.mounts().is_none().then(|| self.namespace.aliases().real(file))?;
-            read_source_file(&real, MAX_SOURCE_BYTES)
+            read_source_file(&real, max_bytes)
         };
-        let text = String::from_utf8_lossy(&of_node.or_else(of_host)?).into_owned();
-        Some(text.trim_start_matches('\u{feff}').into())
+        of_node.or_else(of_host)
+    }
+}
+
+struct Files<'a> {
+    kernel: &'a Kernel,
+    memory: &'a AddressSpace,
+}
+
+impl ProcessFiles for Files<'_> {
+    fn executable(&self) -> &str {
+        &self.memory.program().executable
+    }
+
+    fn path_at(&self, address: u64) -> Option<&str> {
+        self.memory.path_at(address)
+    }
+
+    fn read(&self, path: &str) -> Option<Vec<u8>> {
+        self.kernel.read_for_report(path, MAX_DEBUG_BYTES)
     }
 }

@@ -232,6 +232,9 @@ impl Kernel {
             return;
         }
 
+        for gap in breakpoints.gaps.drain(..) {
+            self.recorder.report_for_run(gap);
+        }
         if !breakpoints.generated.is_empty() && odds.draw_index(CALLS_PER_SEARCH) == 0 {
             breakpoints.learn_returns(&thread.tracee, odds);
         }

@@ -17,8 +17,8 @@ use object::ReadCache;
 
 use self::{interpreter::Interpreter, layout::Layout, origin::is_standard_library};
 use super::{
-    backtrace::backtrace_within,
-    code_map::{CodeMapping, code_mappings},
+    backtrace::{ProcessFiles, Unwinder},
+    code_map::CodeMapping,
     live_thread::LiveThread,
     processes::Processes,
     ptrace::RealThread,
@@ -26,9 +26,13 @@ use super::{
 use crate::linux::code::{Frame, PythonExports, PythonVersion};
 
 /// Returns the frames of a thread, from the innermost, or none if it runs no Python. Those of a native extension come first.
-pub(super) fn python_stack(real: &Processes, thread: &LiveThread, executable: &str) -> Vec<Frame> {
-    let mut mappings = code_mappings(&real.memories, thread.leader, executable);
-    let found = mappings.iter().find_map(|mapping| {
+pub(super) fn python_stack(
+    real: &Processes,
+    thread: &LiveThread,
+    files: &dyn ProcessFiles,
+) -> Vec<Frame> {
+    let unwinder = Unwinder::new(real, thread, files);
+    let found = unwinder.mappings.iter().find_map(|mapping| {
         let interpreter = interpreter_in(real, thread.thread, mapping)?;
         Some((interpreter, mapping.file.as_ref()?.path.clone()))
     });
@@ -41,11 +45,10 @@ pub(super) fn python_stack(real: &Processes, thread: &LiveThread, executable: &s
     }
 
     // The unwinding ends at CPython's own code, which also saves the loading of its symbols.
-    mappings.retain(|mapping| {
+    let mut frames = unwinder.frames(|mapping| {
         let file = mapping.file.as_ref();
         file.is_some_and(|file| file.path != own_path && !is_standard_library(&file.path))
     });
-    let mut frames = backtrace_within(real, thread, &mappings);
     frames.retain(|frame| frame.line().is_some() && !frame.is_runtime());
     frames.extend(python_frames);
     frames

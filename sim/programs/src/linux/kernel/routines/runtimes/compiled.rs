@@ -11,7 +11,6 @@ impl Runtime for Compiled {
     }
 
     fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame> {
-        let executable = &kernel.process_of(thread).memory.program().executable;
-        kernel.existing_thread(thread).tracee.backtrace(executable)
+        kernel.existing_thread(thread).tracee.backtrace(&kernel.files_of(thread))
     }
 }

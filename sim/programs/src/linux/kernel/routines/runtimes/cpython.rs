@@ -174,7 +174,6 @@ impl Runtime for CPython {
     }
 
     fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame> {
-        let executable = &kernel.process_of(thread).memory.program().executable;
-        kernel.existing_thread(thread).tracee.python_stack(executable)
+        kernel.existing_thread(thread).tracee.python_stack(&kernel.files_of(thread))
     }
 }

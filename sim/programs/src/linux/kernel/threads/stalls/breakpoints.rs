@@ -127,6 +127,8 @@ pub(crate) struct Breakpoints {
     pub(crate) generated: Vec<Range<u64>>,
     /// Whether those two are complete.
     is_current: bool,
+    /// The descriptions of code that gets no breakpoints, until they are reported.
+    pub(crate) gaps: Vec<String>,
     /// The code that the program has made writable, which may differ from its file.
     changed: Vec<Range<u64>>,
 
@@ -186,6 +188,7 @@ impl Breakpoints {
     ) -> Vec<Rc<Module>> {
         let map = tracee.code_map(executable, has_runtime);
         self.generated = map.generated;
+        self.gaps = map.gaps;
         self.is_current = true;
 
         let is_new = |module: &Module| {
