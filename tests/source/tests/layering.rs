@@ -76,7 +76,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "linux/kernel",
-        "sdk_messages watch < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads < state < routines",
+        "jvm sdk_messages watch < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads traced_jvm < state < routines",
     ),
     ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
 ];

@@ -59,7 +59,9 @@ def compile_file(source: Path, directory: Path) -> None:
         case Language.GO:
             execute([find_go(), "build", *files], directory)
         case Language.JAVA:
-            execute(["javac", "-d", ".", str(source)], directory)
+            # A report quotes only the sources that are beside their classes, or in a project's usual directories.
+            shutil.copyfile(source, directory / source.name)
+            execute(["javac", source.name], directory)
         case Language.PYTHON:
             shutil.copyfile(source, directory / source.name)
 

@@ -412,6 +412,7 @@ impl<S: Spec> Guest for Instance<S> {
             if std::mem::replace(&mut self.phase, machine.phase()) != self.phase {
                 supervisor.begin_phase(machine);
             }
+            supervisor.pause_lines(self.phase != Phase::Load);
 
             // A graceful stop sends its signal once. The restart kills a program that is still running by then.
             if machine.stop_requests() > self.stop_requests && self.restart_at.is_none() {

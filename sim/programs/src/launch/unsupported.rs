@@ -57,6 +57,8 @@ impl Supervisor {
 
     pub(crate) fn end_tests(&mut self) {}
 
+    pub(crate) fn pause_lines(&mut self, _: bool) {}
+
     pub(crate) fn usage(&self) -> Usage {
         match *self {}
     }
@@ -73,7 +75,7 @@ impl Supervisor {
         match *self {}
     }
 
-    pub(crate) fn describe_threads(&self) -> Vec<String> {
+    pub(crate) fn describe_threads(&mut self) -> Vec<String> {
         match *self {}
     }
 

@@ -6,7 +6,7 @@ use harness::{
     Violation,
     guest::{CONFIGURATION, Machine, Network, Phase, Volume},
 };
-use libc::{SI_USER, SIGKILL, SIGTERM};
+use libc::{CLOCK_REALTIME, SI_USER, SIGKILL, SIGTERM};
 
 use super::{
     abi::{CloneFlags, Id, SignalInfo},
@@ -31,6 +31,9 @@ use crate::supervision::{
     stall::{AwaitedSites, Delay, Stalling},
     watch::{Span, Usage},
 };
+
+/// The number of calls in which JVMs must print their threads. Each takes a few hundred.
+const MAX_DUMP_COST: u64 = 50_000;
 
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub(crate) struct Supervisor {
@@ -135,6 +138,8 @@ impl Supervisor {
                 break None;
             }
 
+            kernel.serve_java_agents();
+
             // If all threads wait, the node sleeps until the earliest timer or timeout.
             if !kernel.threads.schedule() {
                 kernel.expire();
@@ -191,6 +196,11 @@ impl Supervisor {
         self.kernel.threads.stalls.follow(stalling, traces);
     }
 
+    /// Sets whether a server is outside the load, so that its lines are not worth new breakpoints.
+    pub(crate) fn pause_lines(&mut self, are_paused: bool) {
+        self.kernel.threads.stalls.lines.are_paused = are_paused;
+    }
+
     /// Sets the delay that makes threads late. It must follow [`stall_threads`](Self::stall_threads).
     pub(crate) fn delay_threads(&mut self, delay: Option<Delay>) {
         self.kernel.delay_threads(delay);
@@ -243,9 +253,25 @@ impl Supervisor {
         self.kernel.read_report(self.directory.as_deref(), path)
     }
 
-    /// Describes what each thread waits for, and its stack.
-    pub(crate) fn describe_threads(&self) -> Vec<String> {
-        self.kernel.describe_threads()
+    /// Describes what each thread waits for, and its stack. The run must be over, because a JVM runs on until it has printed its own.
+    pub(crate) fn describe_threads(&mut self) -> Vec<String> {
+        let without_dumps = self.kernel.describe_threads();
+        let dumps = self.kernel.request_thread_dumps();
+        self.stall_threads(&Stalling::Off, false);
+
+        let start = Duration::from_nanos(self.kernel.clock.now());
+        let wall = Duration::from_nanos(self.kernel.clock.read(CLOCK_REALTIME));
+        let mut uptime = start;
+        let mut cost = 0;
+        while !dumps.are_complete() && cost < MAX_DUMP_COST {
+            let step = self.run(uptime, wall + (uptime - start), false);
+            let Some(deadline) = step.deadline else { break };
+            uptime = uptime.max(deadline);
+            cost += step.cost + 1;
+        }
+
+        let has_dumps = self.kernel.adopt_thread_dumps(&dumps);
+        if has_dumps { self.kernel.describe_threads() } else { without_dumps }
     }
 
     /// Sends the stop signal to the first process, or to all if that has detached them.

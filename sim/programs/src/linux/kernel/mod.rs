@@ -6,13 +6,13 @@
 //! | --- | --- |
 //! | `routines` | The methods of `Kernel`, each of which involves several subsystems |
 //! | `state` | `Kernel`, which holds one of each subsystem |
-//! | `threads` | Threads and processes, their order, and their signals |
+//! | `threads`, `traced_jvm` | Threads and processes, their order, and their signals; a JVM's connection to its debugger |
 //! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
 //! | `file` | Open files: one trait, and one type for each kind |
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
 //! | `fs`, `channel` | The tree of paths, with locks and watches; the buffers of pipes |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
-//! | `sdk_messages`, `watch` | The messages of Antithesis's SDKs that processes are writing; the notes on single tests |
+//! | `jvm`, `sdk_messages`, `watch` | The debugger of Java; the messages of Antithesis's SDKs that processes are writing; the notes on single tests |
 
 pub(crate) mod channel;
 pub(crate) mod clock;
@@ -22,6 +22,7 @@ mod entropy;
 pub(crate) mod file;
 pub(crate) mod fs;
 pub(crate) mod ipc;
+mod jvm;
 pub(crate) mod memory;
 pub(crate) mod net;
 mod pending;
@@ -32,4 +33,5 @@ mod sdk_messages;
 pub(crate) mod socket;
 pub(crate) mod state;
 pub(crate) mod threads;
+mod traced_jvm;
 mod watch;

@@ -1,6 +1,7 @@
 //! The subsystems of one node's kernel.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -20,10 +21,12 @@ use super::{
         watches::Watches,
     },
     ipc::{IpcTable, Segment, SemaphoreSet},
+    jvm::thread_dump::DumpedThread,
     memory::{limit::memory_limit, page_cache::PageCache},
     net::stack::NetworkStack,
     recorder::Recorder,
     threads::{process::INIT_ID, table::Threads},
+    traced_jvm::TracedJvm,
     watch::Watch,
 };
 use crate::{
@@ -105,6 +108,10 @@ pub(crate) struct Kernel {
     pub(crate) recorder: Recorder,
     /// Only a command whose single tests are followed has this.
     pub(crate) watch: Option<Watch>,
+    /// By process.
+    pub(crate) jvms: BTreeMap<Id, TracedJvm>,
+    /// The threads of Java that run the user's code, after a hang has ended the run.
+    pub(crate) dumped_threads: BTreeMap<Id, DumpedThread>,
     last_number: u64,
     remains: Arc<Mutex<Option<Remains>>>,
 }
@@ -157,6 +164,8 @@ impl Kernel {
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
             watch: None,
+            jvms: BTreeMap::new(),
+            dumped_threads: BTreeMap::new(),
             last_number: 0,
             remains,
         }

@@ -10,7 +10,7 @@ use crate::linux::{
         clock::latency_of,
         file::{description::Description, interface::Direction},
         state::Kernel,
-        threads::thread::{FutexKey, Progress, Wait},
+        threads::thread::{FutexKey, Precedence, Progress, Wait},
     },
     platform::Cause,
 };
@@ -152,6 +152,12 @@ impl Kernel {
         for _ in 0..count {
             let id = waiters.swap_remove(self.threads.draw_index(waiters.len()));
             self.end_wait(id, 0);
+
+            // A report wakes only the agent. The end of a thread wakes others too.
+            let wakes_agent = self.existing_thread(id).precedence == Precedence::Agent;
+            if !wakes_agent && !self.threads.has_current_ended() {
+                self.threads.thread().end_report();
+            }
         }
         count
     }

@@ -66,8 +66,12 @@ impl Kernel {
     /// Notes that the current thread is about to run its own code.
     pub(super) fn explain_turn(&mut self) {
         let id = self.threads.thread_id();
-        if self.threads.thread().position.due_stall.is_none() {
+        let position = &self.threads.thread().position;
+        if position.due_stall.is_none() && position.suspended_until.is_none() {
             self.explain_end_of_stall(id);
+        }
+        if self.is_hidden_in_jvm(id) {
+            return;
         }
 
         let Some(explanation) = &mut self.threads.stalls.explanation else { return };
@@ -89,6 +93,9 @@ impl Kernel {
     /// Notes that the current thread has stopped at a call.
     pub(super) fn explain_call(&mut self) {
         let id = self.threads.thread_id();
+        if self.is_hidden_in_jvm(id) {
+            return;
+        }
         self.explain_progress(id, |kernel| {
             let call = kernel.existing_thread(id).tracee.call();
             match Sysno::new(call.number as usize) {

@@ -23,6 +23,7 @@ impl Kernel {
             .process_ids()
             .into_iter()
             .flat_map(|process| self.threads.threads_of(process))
+            .filter(|id| !self.is_idle_in_java(*id))
         {
             let frames = self.stack(id);
             let mut lines = vec![self.describe_wait(id)];
@@ -57,6 +58,10 @@ impl Kernel {
     }
 
     fn describe_wait(&self, id: Id) -> String {
+        if let Some(wait) = self.describe_java_wait(id) {
+            return wait;
+        }
+
         let thread = self.existing_thread(id);
         let call = thread.tracee.call();
         if thread.is_stopped() {

@@ -126,6 +126,7 @@ impl Kernel {
     ) -> Result<(), Errno> {
         let location = &executable.location;
         let shown = location.absolute();
+        let arguments = self.add_java_agent(&shown, arguments, environment)?;
         let real = self.namespace.aliases().real(&shown);
         let (status, shows_path) = match location {
             Location::Own(own) => {

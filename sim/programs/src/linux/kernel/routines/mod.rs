@@ -9,6 +9,7 @@ mod execution;
 mod explanations;
 mod hangs;
 pub(crate) mod inodes;
+mod java_hangs;
 mod lifecycle;
 mod limits;
 mod lines;

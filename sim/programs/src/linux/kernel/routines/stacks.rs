@@ -54,7 +54,8 @@ impl Kernel {
     }
 
     pub(super) fn thread_label(&self, id: Id) -> String {
-        match self.existing_thread(id).attributes.chosen_name() {
+        let thread = self.existing_thread(id);
+        match thread.position.runtime_name.as_deref().or(thread.attributes.chosen_name()) {
             Some(name) => format!("thread {id} ({})", name.escape_debug()),
             None => format!("thread {id}"),
         }

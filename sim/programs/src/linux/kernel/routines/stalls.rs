@@ -17,6 +17,7 @@ use crate::{
                 odds::{Draw, Pass, PlaceKind, max_stall_ns},
                 passes::EndedCall,
             },
+            threads::thread::Precedence,
             watch::Watch,
         },
         platform::DebugRegisters,
@@ -81,6 +82,9 @@ impl Kernel {
     /// Stalls the current thread, if it has just ended a call after which it should. Returns whether it has.
     pub(super) fn stall_after_call(&mut self) -> bool {
         let Some(ended) = self.threads.thread().position.ended_call.take() else { return false };
+        if self.threads.thread().precedence == Precedence::Agent {
+            return false;
+        }
         if self.stall_at_call_site() {
             return true;
         }

@@ -15,6 +15,7 @@ use crate::linux::{
 /// The maximum number of bytes that one call moves. A longer read or write is short.
 const MAX_TRANSFER_BYTES: usize = 64 << 20;
 const MAX_BUFFERS: usize = 1_024;
+const MAX_ARGUMENTS: usize = 1 << 18;
 /// The number of bytes of a path that are read at once.
 const PATH_CHUNK_BYTES: usize = 256;
 
@@ -204,6 +205,20 @@ impl Kernel {
         result: &T,
     ) -> Outcome {
         if to.is_null() { OK } else { self.store(to, result) }
+    }
+
+    /// Reads the pointers of a list for `execve`.
+    pub(crate) fn load_pointers(&mut self, list: UserPtr<PathPtr>) -> Result<Vec<PathPtr>, Errno> {
+        let mut pointers: Vec<PathPtr> = Vec::new();
+        while pointers.len() < MAX_ARGUMENTS {
+            let next: PathPtr =
+                self.load_optional(list.at(size_of_val(&*pointers)))?.unwrap_or_default();
+            if next.is_null() {
+                return Ok(pointers);
+            }
+            pointers.push(next);
+        }
+        Err(Errno::E2BIG)
     }
 
     /// Builds a list for `execve` in new memory, of some strings and of `others` that the process already has.

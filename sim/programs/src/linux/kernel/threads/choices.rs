@@ -25,6 +25,10 @@ impl Choices {
         Self { stream: u64::from(index) + 1, ..Self::new(self.seed) }
     }
 
+    pub(super) fn seed(&self) -> u64 {
+        self.seed
+    }
+
     pub(super) fn count_wait(&mut self) {
         self.waits += 1;
         self.position = 0;

@@ -19,9 +19,9 @@ use syscalls::Sysno;
 
 use super::{
     pace::{CALL_NS, Pace},
-    stalls::passes::EndedCall,
+    stalls::{odds::Odds, passes::EndedCall},
     table::Threads,
-    thread::{FutexKey, Progress, State, Thread, Wait, YIELDED},
+    thread::{FutexKey, Precedence, Progress, State, Thread, Wait, YIELDED},
 };
 use crate::{
     linux::{
@@ -52,6 +52,10 @@ const SLICE_NS: u64 = 250_000;
 /// The number of calls that take about as much CPU time as a slice.
 const SLICE_COST: u64 = 32;
 
+/// The calls with which an agent serves a report. Its others take time, because it may poll with them.
+const AGENT_CALLS: [Sysno; 5] =
+    [Sysno::futex, Sysno::recvfrom, Sysno::sendto, Sysno::gettid, Sysno::sched_getaffinity];
+
 /// The gap of a run in which a [`Repetition`](super::pace::Repetition) has gained much time.
 const SLOW_CALLS: &str = "a busy loop's system calls took up to 8 µs each, so a timer may have fired after less work than on Linux";
 
@@ -69,7 +73,7 @@ impl Threads {
     /// Makes the runnable thread with the highest priority the current one. Returns false if all threads wait.
     pub(crate) fn schedule(&mut self) -> bool {
         let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
-        let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.priority) else {
+        let Some((id, _)) = runnable.max_by_key(|(_, thread)| thread.rank()) else {
             self.busy_calls = 0;
             self.repetition.restart();
             self.calls_in_stall = 0;
@@ -78,6 +82,14 @@ impl Threads {
 
         self.current = *id;
         true
+    }
+
+    /// Between two turns, makes a thread the current one, or else one of the process with this id. Returns false if there is none.
+    pub(crate) fn switch_to(&mut self, id: Id) -> bool {
+        let is_meant = |(own, thread): &(&Id, &Thread)| **own == id || thread.process == id;
+        let found = self.threads.iter().find(is_meant).map(|(own, _)| *own);
+        self.current = found.unwrap_or(self.current);
+        found.is_some()
     }
 
     /// Returns whether a thread other than this one is runnable, or will be by some uptime.
@@ -110,6 +122,9 @@ impl Threads {
     /// Wakes the threads whose deadlines have passed, and notes the other deadlines.
     pub(crate) fn wake_expired(&mut self, clock: &mut Clock) {
         for thread in self.threads.values_mut() {
+            if let Some(end) = thread.position.suspended_until.filter(|end| *end > clock.now()) {
+                clock.wake_at(end);
+            }
             let (State::Parked(wait), Some(deadline)) = (thread.state, thread.progress.deadline)
             else {
                 continue;
@@ -145,10 +160,15 @@ impl Threads {
         thread.stretch = stretch;
         thread.position.calls += 1;
         thread.position.has_run = false;
-        self.calls += 1;
+        let is_agent = thread.precedence == Precedence::Agent;
 
         let starts_program = call.number == Sysno::execve as u64;
         recorder.add_cost(if starts_program { PROGRAM_START_COST } else { 1 });
+        if is_agent && AGENT_CALLS.iter().any(|number| *number as u64 == call.number) {
+            return;
+        }
+
+        self.calls += 1;
         self.repetition.count_call(&call);
         self.count_trap(clock, recorder);
     }
@@ -290,9 +310,7 @@ impl Threads {
 
         // Finding a spin is slow, so each further one in a row sleeps twice as long. It most likely waits for a stalled thread.
         let spins = thread.stretch.preemptions;
-        let stalled =
-            self.threads.values().filter(|other| other.state == State::Parked(Wait::Stalled));
-        let first_end = stalled.filter_map(|other| other.progress.deadline).min().unwrap_or(0);
+        let first_end = self.threads.values().filter_map(Thread::end_of_stall).min().unwrap_or(0);
         self.delay(clock, (TIMER_SLACK_NS << spins) + first_end.saturating_sub(clock.now()));
         spins
     }
@@ -310,23 +328,42 @@ impl Threads {
         thread.state = State::Parked(Wait::Preempted);
     }
 
-    /// Like [`delay`](Self::delay), for a stall.
+    /// Like [`delay`](Self::delay), for a stall. A thread that its runtime has suspended waits by itself.
     pub(crate) fn stall(&mut self, clock: &mut Clock, duration: u64) {
-        self.delay(clock, duration);
-        self.thread().state = State::Parked(Wait::Stalled);
+        if let Some(end) = &mut self.thread().position.suspended_until {
+            *end = clock.wake_at(clock.now() + duration);
+        } else {
+            self.delay(clock, duration);
+            self.thread().state = State::Parked(Wait::Stalled);
+        }
         self.stalled_until = self.stalled_until.max(clock.now() + duration);
     }
 
     /// Makes the stall of a thread end at an earlier uptime.
     pub(crate) fn shorten_stall(&mut self, clock: &mut Clock, id: Id, end: u64) {
-        let is_stalled = |thread: &Thread| thread.state == State::Parked(Wait::Stalled);
-        if let Some(thread) = self.threads.get_mut(&id).filter(|thread| is_stalled(thread)) {
-            thread.progress.deadline = Some(clock.wake_at(end));
+        if let Some(thread) = self.threads.get_mut(&id) {
+            if let Some(own) = &mut thread.position.suspended_until {
+                *own = clock.wake_at(end);
+            } else if thread.state == State::Parked(Wait::Stalled) {
+                thread.progress.deadline = Some(clock.wake_at(end));
+            }
         }
 
-        let stalled = self.threads.values().filter(|thread| is_stalled(thread));
         self.stalled_until =
-            stalled.filter_map(|thread| thread.progress.deadline).max().unwrap_or(0);
+            self.threads.values().filter_map(Thread::end_of_stall).max().unwrap_or(0);
+    }
+
+    /// Ends the stall of a thread that its runtime has suspended, if that is due. Returns whether it has none left.
+    pub(crate) fn end_suspension(&mut self, id: Id, now: u64) -> bool {
+        let Some(thread) = self.threads.get_mut(&id) else { return true };
+        thread.position.suspended_until.take_if(|end| *end <= now);
+        thread.position.suspended_until.is_none()
+    }
+
+    /// Returns the seed, if its strategy stalls in dependencies. Unlike the present odds, that does not depend on the source of stalls.
+    pub(crate) fn seed_of_dependencies(&self) -> Option<u64> {
+        let seed = self.choices.seed();
+        Odds::new(seed).strategy.has_dependencies.then_some(seed)
     }
 
     pub(crate) fn has_stall(&self, clock: &Clock) -> bool {

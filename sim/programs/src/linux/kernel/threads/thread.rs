@@ -30,6 +30,16 @@ pub(super) enum State {
     Parked(Wait),
 }
 
+/// The order of runnable threads before their priorities. Only the threads of a traced JVM differ in it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Precedence {
+    Normal,
+    /// It may be reporting a line, which must not let another thread overtake it.
+    Reporter,
+    /// It serves such reports. That takes no time, and never stalls.
+    Agent,
+}
+
 /// The identity of a futex. Processes may map a shared one at different addresses.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum FutexKey {
@@ -141,6 +151,7 @@ pub(crate) struct Thread {
     pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
     pub(crate) position: Position,
+    pub(crate) precedence: Precedence,
     pub(crate) stretch: Stretch,
     /// In a traced run, its latest call, until its own code runs again.
     pub(crate) traced_call: Option<Box<TracedCall>>,
@@ -181,6 +192,7 @@ impl Thread {
             attributes,
             progress: Progress::default(),
             position: Position::default(),
+            precedence: Precedence::Normal,
             stretch: Stretch::default(),
             traced_call: None,
             held: None,
@@ -203,6 +215,24 @@ impl Thread {
 
     pub(super) fn draw_priority(&mut self) {
         self.priority = YIELDED + 1 + self.choices.draw_below(u64::MAX);
+    }
+
+    /// Returns the key by which the greatest runnable thread runs.
+    pub(super) fn rank(&self) -> (Precedence, u64) {
+        (if self.priority == YIELDED { Precedence::Normal } else { self.precedence }, self.priority)
+    }
+
+    /// Notes that it is not reporting a line.
+    pub(crate) fn end_report(&mut self) {
+        if self.precedence == Precedence::Reporter {
+            self.precedence = Precedence::Normal;
+        }
+    }
+
+    /// Returns the uptime at which its stall ends, if it has one.
+    pub(super) fn end_of_stall(&self) -> Option<u64> {
+        let is_parked = self.state == State::Parked(Wait::Stalled);
+        self.position.suspended_until.or(self.progress.deadline.filter(|_| is_parked))
     }
 
     pub(crate) fn cpu_time(&self) -> u64 {

@@ -17,8 +17,6 @@ use crate::{
     supervision::USER_PROGRAMS,
 };
 
-const MAX_ARGUMENTS: usize = 1 << 18;
-
 pub(crate) fn execve(
     kernel: &mut Kernel,
     path: PathPtr,
@@ -75,14 +73,6 @@ fn replace_first_argument(
     arguments: UserPtr<PathPtr>,
     words: &[String],
 ) -> Result<UserPtr<PathPtr>, Errno> {
-    let mut old: Vec<PathPtr> = Vec::new();
-    while old.len() < MAX_ARGUMENTS {
-        let next: PathPtr =
-            kernel.load_optional(arguments.at(size_of_val(&*old)))?.unwrap_or_default();
-        if next.is_null() {
-            return kernel.store_strings(words, old.get(1..).unwrap_or_default());
-        }
-        old.push(next);
-    }
-    Err(Errno::E2BIG)
+    let old = kernel.load_pointers(arguments)?;
+    kernel.store_strings(words, old.get(1..).unwrap_or_default())
 }

@@ -228,6 +228,10 @@ pub(crate) fn connect(
         Err(error) => return refuse_target(kernel, &description, address, length, error),
     };
 
+    if kernel.connect_java_agent(fd, &name.address)? {
+        return OK;
+    }
+
     // A handshake within the node is over at once, so a call that may wait has no need to.
     let mut attempt = || kernel.with_context(|context| socket()?.transport.connect(context, &name));
     let mut connected = attempt();

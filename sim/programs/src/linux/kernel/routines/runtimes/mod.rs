@@ -2,14 +2,15 @@
 
 mod compiled;
 mod cpython;
+mod jvm;
 mod runtime;
 
-use self::{compiled::Compiled, cpython::CPython, runtime::Runtime};
+use self::{compiled::Compiled, cpython::CPython, jvm::Jvm, runtime::Runtime};
 use super::stalls::Passage;
 use crate::linux::{abi::Id, kernel::state::Kernel};
 
 /// Compiled code comes last, because the others are built from it.
-pub(super) const RUNTIMES: [&dyn Runtime; 2] = [&CPython, &Compiled];
+pub(super) const RUNTIMES: [&dyn Runtime; 3] = [&CPython, &Jvm, &Compiled];
 
 impl Kernel {
     /// Notes that the current thread has created another.

@@ -56,8 +56,10 @@ pub(crate) struct Lines {
     /// Whether runtimes get a tracer, and whether one has.
     pub(crate) are_traced: bool,
     pub(crate) has_tracer: bool,
+    /// Whether a server is outside the load, and so has no stalls.
+    pub(crate) are_paused: bool,
     counts: BTreeMap<Place, Counts>,
-    test: u64,
+    pub(crate) test: u64,
     /// It changes whenever tracers must forget their gaps: at a new test, and at a stall, which a report should explain.
     pub(crate) revision: u64,
     /// The revision that each process has seen.

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::{lines::RecentLines, odds::EpochCounts};
-use crate::{linux::platform::DebugRegisters, supervision::stall::Stall};
+use crate::{
+    linux::{code::Frame, platform::DebugRegisters},
+    supervision::stall::Stall,
+};
 
 /// The call that a thread has just ended.
 #[derive(Clone, Copy)]
@@ -42,6 +45,11 @@ pub(crate) struct Position {
     pub(crate) recent_lines: RecentLines,
     /// The stall at its latest line, until the thread has released its interpreter's lock for that.
     pub(crate) due_stall: Option<Stall>,
+    /// The end of a stall for which its runtime keeps it suspended, and its stack there.
+    pub(crate) suspended_until: Option<u64>,
+    pub(crate) suspended_stack: Vec<Frame>,
+    /// Its name in its language, once it has reported a line of Java.
+    pub(crate) runtime_name: Option<String>,
     pub(crate) passes: Passes,
 }
 
@@ -57,6 +65,9 @@ impl Default for Position {
             debug_registers: DebugRegisters::default(),
             recent_lines: RecentLines::default(),
             due_stall: None,
+            suspended_until: None,
+            suspended_stack: Vec::new(),
+            runtime_name: None,
             passes: Passes::default(),
         }
     }
