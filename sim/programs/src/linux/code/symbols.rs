@@ -17,10 +17,21 @@ use super::{
 #[derive(Default)]
 pub(crate) struct Symbols {
     pub(crate) segments: Vec<CodeSegment>,
+    /// Whether it is Node.js, with V8 and libuv.
+    pub(crate) is_node: bool,
     dwarf: Option<DebugInfo>,
     go: Option<GoTable>,
     names: Vec<(Range<u64>, String)>,
     unwinding: UnwindTable,
+}
+
+/// The mangled names of C++ and Rust start with an underscore. Any other, such as a function `f` of C, may read as a mangled type.
+fn demangled(name: &str) -> String {
+    if name.starts_with('_') {
+        addr2line::demangle_auto(name.into(), None).into()
+    } else {
+        name.into()
+    }
 }
 
 impl Symbols {
@@ -47,6 +58,7 @@ impl Symbols {
 
         Self {
             segments: CodeSegment::all(&elf),
+            is_node: names.iter().any(|(_, name)| name == "node_module_register"),
             dwarf: DebugInfo::of(debug),
             go: GoTable::read(&elf),
             names,
@@ -99,7 +111,7 @@ impl Symbols {
 
         let symbol = || {
             let (_, name) = containing(&self.names, offset)?;
-            Some(addr2line::demangle_auto(name.into(), None).into_owned())
+            Some(demangled(name))
         };
 
         let mut frames = Vec::new();
@@ -107,7 +119,7 @@ impl Symbols {
         {
             while let Ok(Some(addr2line::Frame { function, location, .. })) = inlined.next() {
                 let name = match function {
-                    Some(function) => function.demangle().ok().map(Into::into),
+                    Some(function) => function.raw_name().ok().map(|name| demangled(&name)),
                     None => symbol(),
                 };
                 frames.push(frame(

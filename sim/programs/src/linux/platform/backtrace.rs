@@ -83,6 +83,12 @@ impl<'a> Unwinder<'a> {
             };
 
             next = if let Some(site) = self.site(address) {
+                // The frames of the engine are the same for all JavaScript. Only those of a native addon, above them, are the user's.
+                if site.symbols.is_node {
+                    frames.retain(|frame: &Frame| frame.line().is_some() && !frame.is_runtime());
+                    break;
+                }
+
                 frames.extend(self.with_debug_files(mapping, site.file, |files| {
                     site.symbols.frames(&site.file.name, site.offset, files)
                 }));

@@ -65,6 +65,15 @@ fn dwarf_is_decompressed_with_zstd() {
 }
 
 #[test]
+fn short_name_of_c_is_not_demangled() {
+    let Some(directory) = compiled(&HANG.replace("inlined", "f"), "-g -gsplit-dwarf") else {
+        return;
+    };
+    let report = hang_report(&directory);
+    assert!(report.contains("in f at "), "{report}");
+}
+
+#[test]
 fn debug_link_is_followed_only_to_the_same_build() {
     let Some(directory) = compiled(HANG, "-g").filter(|_| can_run(&["objcopy"])) else { return };
     run_tool(&directory, "objcopy --only-keep-debug program program.debug");

@@ -1,5 +1,6 @@
 //! Stalls at instructions: what they find, how they are reported, and that a program cannot tell.
 
+mod event_loops;
 mod java;
 mod layouts;
 pub(super) mod python_lines;

@@ -51,6 +51,13 @@ impl Interest {
     }
 }
 
+/// An open description in the set, with the events that a wait would report.
+pub(crate) struct Member {
+    pub(crate) fd: Fd,
+    pub(crate) description: Rc<Description>,
+    pub(crate) events: EpollFlags,
+}
+
 #[derive(Default)]
 pub(crate) struct Epoll {
     /// The members, by their descriptors and the numbers of their descriptions.
@@ -125,6 +132,16 @@ impl Epoll {
 
     pub(crate) fn remove(&mut self, fd: Fd, member: &Description) {
         self.interests.remove(&(fd, member.number()));
+    }
+
+    /// Lists the members, and takes no event.
+    pub(crate) fn members(&self, pending: SignalSet) -> Vec<Member> {
+        let members = self.interests.iter().filter_map(|((fd, _), interest)| {
+            let events =
+                interest.events_in(interest.readiness(pending)).unwrap_or(EpollFlags::empty());
+            Some(Member { fd: *fd, description: interest.description.upgrade()?, events })
+        });
+        members.collect()
     }
 
     /// Reports up to `capacity` events. Given their number, `choose_first` selects the one to begin with, which keeps a

@@ -36,6 +36,8 @@ impl Kernel {
             return;
         }
 
+        self.explain_delay(id, place, length_us * 1_000);
+
         let is_start = matches!(place, Place::Call(name) if name == START);
         let mut frames = if is_explained && !is_start { self.stack(id) } else { Vec::new() };
         if is_explained && matches!(place, Place::Line { .. }) {

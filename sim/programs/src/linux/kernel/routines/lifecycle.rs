@@ -56,6 +56,7 @@ impl Kernel {
         for thread in self.threads.threads_of(id) {
             self.explain_end_of_stall(thread);
         }
+        self.explain_end_of_loop(id);
 
         let is_of_command = self.threads.find_process(id).is_some_and(|it| it.command.is_some());
         let signals = self.threads.end_process(id, status);

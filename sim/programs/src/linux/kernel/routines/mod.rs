@@ -5,6 +5,7 @@ mod call_sites;
 mod cores;
 mod delays;
 mod descriptors;
+mod event_loops;
 mod execution;
 mod explanations;
 mod hangs;

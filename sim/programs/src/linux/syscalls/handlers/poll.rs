@@ -103,6 +103,7 @@ pub(crate) fn epoll_wait(
     timeout: PollTimeout,
 ) -> Outcome {
     let description = kernel.description(fd)?;
+    kernel.explain_epoll_wait(&description, timeout.0);
     let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
     if !(1..=MAX_EVENTS).contains(&capacity) {
         return Err(Errno::EINVAL);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use harness::low_level::text::one_line;
 
-use super::variables::Window;
+use super::{event_order::EventOrder, variables::Window};
 use crate::linux::abi::Id;
 
 /// A quoted line then fits on a screen.
@@ -18,6 +18,7 @@ pub(crate) struct Explanation {
     pub(crate) has_switches: bool,
     /// The latest thread that has run its own code.
     pub(crate) last_runner: Option<Id>,
+    pub(crate) event_order: EventOrder,
 }
 
 /// What other threads have done during one stall.

@@ -9,6 +9,7 @@
 
 pub(crate) mod breakpoints;
 pub(crate) mod delays;
+pub(crate) mod event_order;
 pub(crate) mod explanation;
 pub(crate) mod lines;
 pub(crate) mod listed;
