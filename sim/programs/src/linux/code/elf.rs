@@ -9,8 +9,6 @@ use object::{
 };
 use zerocopy::{FromBytes, Immutable, IntoBytes, little_endian::U64};
 
-use crate::linux::abi::PAGE_BYTES;
-
 pub(super) type Elf<'a> = ElfFile64<'a, LittleEndian>;
 type Segment = ProgramHeader64<LittleEndian>;
 
@@ -46,10 +44,9 @@ impl CodeSegment {
         self.address.get().wrapping_sub(self.position.get())
     }
 
-    /// Returns whether the loader maps the page at this position of the file for it.
-    pub(crate) fn has_page(self, position: u64) -> bool {
-        let start = self.position.get();
-        (start - start % PAGE_BYTES..start + self.length.get()).contains(&position)
+    /// Returns its place in the file.
+    pub(crate) fn positions(self) -> Range<u64> {
+        self.position.get()..self.position.get() + self.length.get()
     }
 }
 

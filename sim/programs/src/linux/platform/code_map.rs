@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     host::cache::EntryKind,
-    linux::code::{Analysis, CodeSegment, is_runtime_library},
+    linux::{
+        abi::PAGE_BYTES,
+        code::{Analysis, CodeSegment, is_runtime_library},
+    },
 };
 
 static POINTS: Analyses<Analysis> = Analyses::new(
@@ -88,7 +91,11 @@ impl CodeMapping {
     }
 
     fn biases(&self, segments: &[CodeSegment]) -> impl Iterator<Item = u64> {
-        let shown = segments.iter().filter(|segment| segment.has_page(self.position));
+        // The loader maps whole pages.
+        let shown = segments.iter().filter(|segment| {
+            let Range { start, end } = segment.positions();
+            (start - start % PAGE_BYTES..end).contains(&self.position)
+        });
         shown.map(|segment| self.bias(segment.displacement()))
     }
 
