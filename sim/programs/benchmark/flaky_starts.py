@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 LAUNCHER = "/usr/share/java/junit-platform-console-standalone.jar"
-# About as many as a search of the default length gives one test under JUnit.
-SEEDS = 300
 # Each run of the baseline starts cold, so these suffice for its mean. They have each kind of seed.
 BASELINE_SEEDS = 16
 
@@ -75,10 +73,12 @@ def prepare_junit(project: Path) -> list[str]:
 
 class Runner(NamedTuple):
     prepare: Callable[[Path], list[str]]
+    # About the runs of a search of the default length, on one core.
+    seeds: int
     min_ratio: float
 
 
-RUNNERS = {"pytest": Runner(prepare_pytest, 4), "junit": Runner(prepare_junit, 3)}
+RUNNERS = {"pytest": Runner(prepare_pytest, 1_000, 4), "junit": Runner(prepare_junit, 200, 3)}
 
 
 def cpu_seconds_of_children() -> float:
@@ -106,7 +106,8 @@ def measure(simulator: Path, baseline: Path, name: str) -> float:
             run([str(program), "exec", "--seeds", "2", *tests], project)
 
         old_seconds, _ = run([str(baseline), "exec", "--seeds", str(BASELINE_SEEDS), *tests], project)
-        new_seconds, output = run([str(simulator), "flaky", "--json", "--seeds", str(SEEDS), *tests], project)
+        seeds = str(RUNNERS[name].seeds)
+        new_seconds, output = run([str(simulator), "flaky", "--json", "--seeds", seeds, *tests], project)
 
     report = json.loads(output)
     old_rate = BASELINE_SEEDS / old_seconds

@@ -102,8 +102,14 @@ pub(crate) struct Variation<'a> {
     pub(crate) start: Option<Duration>,
     /// Whether the caller limits its time, and the job does not.
     pub(crate) has_own_timeout: bool,
-    /// The cache through which it shares its work with other runs, up to [`Supervisor::branch`].
-    pub(crate) prefix_cache: Option<PrefixCache>,
+    pub(crate) caches: Option<Caches>,
+}
+
+/// The caches through which runs of one job share their work, up to [`Supervisor::branch`].
+#[derive(Clone, Default)]
+pub(crate) struct Caches {
+    prefix: PrefixCache,
+    host: PrefixCache,
 }
 
 /// One attempt at a run, which its caller moves step by step.
@@ -268,7 +274,10 @@ pub(crate) fn scheduler_seed_of(seed: u64) -> u64 {
 impl Variation<'_> {
     fn apply(&self, launch: &mut Launch) {
         launch.seed = self.entropy.unwrap_or(launch.seed);
-        launch.prefix_cache.clone_from(&self.prefix_cache);
+        if let Some(Caches { prefix, host }) = self.caches.clone() {
+            launch.prefix_cache = Some(prefix);
+            launch.host_cache = Some(host);
+        }
 
         let program = launch.program.as_mut().expect("a command has a program");
         if let Some((replaced, arguments)) = self.arguments {

@@ -72,9 +72,16 @@ impl Kind {
         }
     }
 
-    /// Returns whether it disturbs only the tests. The other kinds vary the start: its selection, its clock or its hash seeds.
-    fn shares_start(self) -> bool {
-        matches!(self, Self::Late | Self::Slow | Self::Race | Self::Quiet)
+    /// Returns whether its runs can share a start. The others vary that: its selection, its clock or its hash seeds.
+    fn shares_start(self, options: &Options) -> bool {
+        match self {
+            Self::Late | Self::Slow | Self::Race | Self::Quiet => true,
+            Self::Order | Self::SideBySide | Self::Clock | Self::Suspect => false,
+            // A search for random numbers needs one lane in which each run has new hash seeds.
+            Self::Repeat => {
+                Self::Clock.is_wanted(options) || !options.causes.contains(&Cause::Random)
+            }
+        }
     }
 
     fn is_wanted(self, options: &Options) -> bool {
@@ -336,7 +343,7 @@ pub(super) fn all(sources: &[Source<'_>], is_wanted: &dyn Fn(usize, &str) -> boo
             own.into_iter().filter(|(kind, ..)| kind.is_wanted(source.options))
         {
             *counts.entry(kind).or_default() += 1.0;
-            let families = if source.survey.shares_start && kind.shares_start() {
+            let families = if source.survey.shares_start && kind.shares_start(source.options) {
                 Families::growing(source.survey.start_cost, cost)
             } else {
                 Families::single(source.survey.start_cost, cost)

@@ -2,19 +2,18 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use harness::guest::PrefixCache;
-
 use super::plan::{Family, Plan};
+use crate::exec::job::Caches;
 
 /// It keeps the snapshot of one family, that of its latest run. So its memory and its processes are those of one runner, and end with it.
 #[derive(Default)]
-pub(super) struct Origin(Mutex<Option<(Family, PrefixCache)>>);
+pub(super) struct Origin(Mutex<Option<(Family, Caches)>>);
 
 impl Origin {
-    pub(super) fn cache_for(&self, plan: &Plan) -> PrefixCache {
+    pub(super) fn caches_for(&self, plan: &Plan) -> Caches {
         let family = plan.family();
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         latest.take_if(|(known, _)| *known != family);
-        latest.get_or_insert_with(|| (family, PrefixCache::default())).1.clone()
+        latest.get_or_insert_with(|| (family, Caches::default())).1.clone()
     }
 }

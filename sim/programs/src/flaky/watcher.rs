@@ -2,14 +2,14 @@
 
 use std::time::Instant;
 
-use harness::{guest::PrefixCache, interrupt};
+use harness::interrupt;
 
 use super::{
     options::Meter, origin::Origin, plan::Plan, record::Record, run::Run, subject::Subject,
 };
 use crate::exec::{
     input::RecordedInput,
-    job::{Observation, Variation},
+    job::{Caches, Observation, Variation},
     runner::interface::Variable,
     schedule::Schedule,
 };
@@ -55,19 +55,15 @@ impl<'a> Watcher<'a> {
     }
 
     pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
-        let cache = self.origin.map(|origin| origin.cache_for(plan));
-        match self.run_with(plan, cache) {
+        let caches = self.origin.map(|origin| origin.caches_for(plan));
+        match self.run_with(plan, caches) {
             // The error may be the cache's, as when the host has no room for a copy of the snapshot.
             Err(Abandoned::Error(_)) if self.origin.is_some() => self.run_with(plan, None),
             result => result,
         }
     }
 
-    fn run_with(
-        &self,
-        plan: &Plan,
-        prefix_cache: Option<PrefixCache>,
-    ) -> Result<Record, Abandoned> {
+    fn run_with(&self, plan: &Plan, caches: Option<Caches>) -> Result<Record, Abandoned> {
         let subject = self.subject;
         let mut instrumentation = subject.instrument(&plan.selection);
         let arguments = instrumentation.as_ref().map(|changes| changes.arguments.clone());
@@ -87,7 +83,7 @@ impl<'a> Watcher<'a> {
             entropy: Some(family.entropy.into()),
             start: Some(plan.clock.start.0),
             has_own_timeout: true,
-            prefix_cache,
+            caches,
         };
         let schedule =
             Schedule::listed(family.threads.into(), None, Vec::new()).with_lines(plan.traces_lines);

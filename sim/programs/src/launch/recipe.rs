@@ -307,6 +307,7 @@ impl Recipe {
             shared_volumes: Rc::default(),
             host_reads: None,
             prefix_cache: None,
+            host_cache: None,
             cpu_account: None,
             core_prefix: None,
             lookups: None,

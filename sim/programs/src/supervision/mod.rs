@@ -115,6 +115,8 @@ pub(crate) struct Launch {
     /// The loops that the run knows. If the program meets another, it adds that and fails, and the run must start again.
     pub(crate) wait_loops: WaitLoops,
     pub(crate) prefix_cache: Option<PrefixCache>,
+    /// The cache in which starts with the same aliases share what they have found at the host's paths. It excludes `lookups`.
+    pub(crate) host_cache: Option<PrefixCache>,
     pub(crate) cpu_account: Option<CpuAccount>,
     /// With this, a signal that dumps core writes `PREFIX.PID.core`, and the prefix cache is not used.
     pub(crate) core_prefix: Option<PathBuf>,

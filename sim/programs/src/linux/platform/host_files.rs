@@ -7,10 +7,10 @@ use std::{
     io,
     os::unix::fs::{FileExt as _, MetadataExt as _},
     path::Path,
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use harness::guest::HostReads;
+use harness::guest::{HostReads, PrefixCache};
 use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, c_int, mode_t};
 
 use crate::{
@@ -45,15 +45,22 @@ impl HostStatus {
     }
 }
 
-/// The host's files, as one start of a program sees them. Its methods take and return the paths that the program sees.
-pub(crate) struct HostFiles {
-    aliases: Arc<Aliases>,
+/// What has been found at the host's paths.
+#[derive(Default)]
+struct KnownPaths {
     /// The paths that have been resolved, with the target of each that is a link. The dynamic loader walks the same
     /// directories for each library.
     links: BTreeMap<String, Option<String>>,
     /// The paths that have been described, or the numbers of their errors. An interpreter searches the same directories for
     /// each module, and a tool does all that again for each request.
-    statuses: RefCell<BTreeMap<String, Result<HostStatus, c_int>>>,
+    statuses: BTreeMap<String, Result<HostStatus, c_int>>,
+}
+
+/// The host's files, as one start of a program sees them. Its methods take and return the paths that the program sees.
+pub(crate) struct HostFiles {
+    aliases: Arc<Aliases>,
+    /// Starts may share this. A start that has no process yet would otherwise spend a third of its time on these paths.
+    known: Arc<Mutex<KnownPaths>>,
     reads: Option<HostReads>,
     lookups: Option<Lookups>,
     /// The entries of the latest listing that it has yet to describe. That is not a use of them.
@@ -69,10 +76,13 @@ impl HostFiles {
             }
         }
 
+        assert!(
+            launch.host_cache.is_none() || launch.lookups.is_none(),
+            "a link that is known is not looked up again"
+        );
         Self {
             aliases: launch.aliases.clone(),
-            links: BTreeMap::new(),
-            statuses: RefCell::default(),
+            known: launch.host_cache.as_ref().map(PrefixCache::contents).unwrap_or_default(),
             reads: launch.host_reads.clone(),
             lookups: launch.lookups.clone(),
             listed: RefCell::default(),
@@ -81,6 +91,10 @@ impl HostFiles {
 
     pub(crate) fn aliases(&self) -> &Aliases {
         &self.aliases
+    }
+
+    fn known(&self) -> MutexGuard<'_, KnownPaths> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether a path is the project's own bytecode, or in that. A program sees none of it.
@@ -170,7 +184,7 @@ impl HostFiles {
     }
 
     fn cached_status(&self, path: &str) -> io::Result<HostStatus> {
-        let mut statuses = self.statuses.borrow_mut();
+        let statuses = &mut self.known().statuses;
         if let Some(known) = statuses.get(path) {
             return known.map_err(io::Error::from_raw_os_error);
         }
@@ -186,14 +200,15 @@ impl HostFiles {
     }
 
     pub(crate) fn link_target(&mut self, path: &str) -> Option<String> {
-        if let Some(target) = self.links.get(path) {
+        let links = &mut self.known().links;
+        if let Some(target) = links.get(path) {
             return target.clone();
         }
 
         self.record_lookup(Lookup::Path, path);
         let target = self.read_link(path);
-        if self.links.len() < MAX_CACHED_LINKS {
-            self.links.insert(path.to_owned(), target.clone());
+        if links.len() < MAX_CACHED_LINKS {
+            links.insert(path.to_owned(), target.clone());
         }
         target
     }
