@@ -14,7 +14,6 @@ use super::{
     record::{Activity, Failure, Outcome, Record, TestRun, WHOLE, identity_of},
     report::Period,
     subject::Subject,
-    watcher::Watcher,
 };
 use crate::{
     exec::{
@@ -92,8 +91,14 @@ fn describe_ending(ending: &Ending) -> String {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(watcher: &Watcher<'a>, plan: &'a Plan, execution: Execution<'a>) -> Self {
-        let Watcher { subject, meter, explained, skips_teardown, .. } = *watcher;
+    pub(super) fn new(
+        subject: &'a Subject,
+        plan: &'a Plan,
+        execution: Execution<'a>,
+        meter: &'a Meter,
+        explained: Option<&'a str>,
+        skips_teardown: bool,
+    ) -> Self {
         Self {
             subject,
             meter,

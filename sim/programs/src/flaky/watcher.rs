@@ -97,7 +97,8 @@ impl<'a> Watcher<'a> {
         let input = RecordedInput::of(&[]).open();
         let record =
             subject.program.job.execute(&schedule, &observation, &variation, input, |execution| {
-                Run::new(self, plan, execution).run_to_end(&|| self.is_cancelled())
+                Run::new(subject, plan, execution, self.meter, self.explained, self.skips_teardown)
+                    .run_to_end(&|| self.is_cancelled())
             });
 
         // A signal may also have reached the programs.
