@@ -13,10 +13,9 @@ use super::{
     shrink::{Candidate, Shrinker},
     summary::Summary,
 };
-use crate::supervision::stall::{NoteKind, Occurrence};
+use crate::supervision::stall::{MAX_DESCRIBED_STALLS, NoteKind, Occurrence};
 
-/// The number of stalls that a report describes, and that of switches if there is none.
-const MAX_DESCRIBED_STALLS: usize = 6;
+/// The number of switches that a report describes if there is no stall.
 const MAX_DESCRIBED_SWITCHES: usize = 10;
 /// The number of seeds in which a failure is sought without the tracer. An order of threads that needs no stall is a common one.
 const UNTRACED_SEEDS: u64 = 8;

@@ -19,6 +19,8 @@ pub(crate) const START: &str = "start";
 
 /// The number of passes after which a stall at every pass ends. A hot loop would otherwise run into the program's timeouts.
 pub(crate) const MAX_REPETITIONS: u64 = 128;
+/// The number of stalls that a report describes, which are the last of its list. They then fit on a screen.
+pub(crate) const MAX_DESCRIBED_STALLS: usize = 6;
 const EVERY: &str = "every";
 /// The characters of a file's name that would need quotes, in a line of fields or in the file around that.
 const ESCAPED: &AsciiSet =

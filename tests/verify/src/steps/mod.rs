@@ -198,7 +198,7 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .reading(graph.all_targets("programs"))
             .evidence(Evidence::PassedTests(4))
             .part_of(&["unmodified"]),
-        step("runners", &["programs"], "--ignored runners:: java_race_")
+        step("runners", &["programs"], "--ignored runners:: java_race_ races::goroutines::")
             .evidence(Evidence::PassedTests(4)),
         step("flaky", &["programs"], "--ignored ::runner_ ::sample_of_cargo_ --skip runners::")
             .evidence(Evidence::PassedTests(10)),

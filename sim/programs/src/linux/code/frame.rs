@@ -69,6 +69,11 @@ impl Frame {
         self.origin == Origin::Runtime
     }
 
+    /// Returns whether it is the dynamic loader's, which binds a function at its first call.
+    pub(crate) fn is_loader(&self) -> bool {
+        matches!(&self.position, Position::Offset { module, .. } if module.starts_with("ld-linux"))
+    }
+
     /// Returns its function, and its position without the directory.
     pub(crate) fn short_form(&self) -> String {
         match self.name() {

@@ -10,8 +10,8 @@ use super::{elf::Elf, functions::containing};
 
 const MAGIC_1_2: u64 = 0xffff_fffb;
 const MAGIC_1_16: u64 = 0xffff_fffa;
-const MAGIC_1_18: u64 = 0xffff_fff0;
-const MAGIC_1_20: u64 = 0xffff_fff1;
+pub(super) const MAGIC_1_18: u64 = 0xffff_fff0;
+pub(super) const MAGIC_1_20: u64 = 0xffff_fff1;
 
 /// The fields of a function's record that follow its address, by their offsets.
 const NAME: usize = 0;
@@ -20,6 +20,7 @@ const LINE_RUNS: usize = 20;
 const UNIT: usize = 28;
 
 pub(super) struct GoTable {
+    address: u64,
     bytes: Vec<u8>,
     layout: Layout,
     /// The addresses of each function in ascending order, and the offset of the fields of its record.
@@ -78,7 +79,7 @@ impl Layout {
     }
 }
 
-fn number(bytes: &[u8], offset: usize, width: usize) -> Option<u64> {
+pub(super) fn number(bytes: &[u8], offset: usize, width: usize) -> Option<u64> {
     let field = bytes.get(offset..)?.get(..width)?;
     Some(field.iter().rev().fold(0, |value, byte| value << 8 | u64::from(*byte)))
 }
@@ -92,8 +93,8 @@ fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
 impl GoTable {
     pub(super) fn read(elf: &Elf<'_>) -> Option<Self> {
         let is_table = |name: &str| name.ends_with(".gopclntab");
-        let bytes =
-            elf.sections().find(|section| section.name().is_ok_and(is_table))?.data().ok()?;
+        let section = elf.sections().find(|section| section.name().is_ok_and(is_table))?;
+        let bytes = section.data().ok()?;
         let layout = Layout::read(bytes, elf)?;
         let Layout { base, width, index, records, .. } = layout;
 
@@ -105,7 +106,7 @@ impl GoTable {
             let end = base.checked_add(cell(2 * function + 2)?)?;
             functions.push((start..end, records + cell(2 * function + 1)? as u32 as usize + width));
         }
-        Some(Self { bytes: bytes.to_vec(), layout, functions })
+        Some(Self { address: section.address(), bytes: bytes.to_vec(), layout, functions })
     }
 
     /// Returns whether its functions keep their goroutine in r14.
@@ -113,7 +114,19 @@ impl GoTable {
         matches!(self.layout.magic, MAGIC_1_18 | MAGIC_1_20)
     }
 
-    fn field(&self, offset: usize) -> Option<usize> {
+    pub(super) fn magic(&self) -> u64 {
+        self.layout.magic
+    }
+
+    pub(super) fn addresses_of_header_and_names(&self) -> [u64; 2] {
+        [self.address, self.address.wrapping_add(self.layout.names as u64)]
+    }
+
+    pub(super) fn byte(&self, offset: usize) -> Option<u64> {
+        number(&self.bytes, offset, 1)
+    }
+
+    pub(super) fn field(&self, offset: usize) -> Option<usize> {
         number(&self.bytes, offset, 4).map(|value| value as usize)
     }
 
@@ -122,7 +135,11 @@ impl GoTable {
     }
 
     pub(super) fn name(&self, record: usize) -> Option<&str> {
-        self.string(self.layout.names + self.field(record + NAME)?)
+        self.name_at(self.field(record + NAME)?)
+    }
+
+    pub(super) fn name_at(&self, offset: usize) -> Option<&str> {
+        self.string(self.layout.names + offset)
     }
 
     /// Returns the function, the file and the line of an instruction. The last two are those of inlined code.
@@ -138,7 +155,7 @@ impl GoTable {
     }
 
     /// Looks up an offset within a function. Each run has a change of the value in zigzag coding, and then a length.
-    fn value_at(&self, runs: usize, mut offset: u64) -> Option<u32> {
+    pub(super) fn value_at(&self, runs: usize, mut offset: u64) -> Option<u32> {
         let mut bytes = self.bytes.get(self.layout.runs + runs..)?;
         let mut value = -1_i64;
         loop {

@@ -2,6 +2,7 @@
 //!
 //! | Module | Finds |
 //! | --- | --- |
+//! | [`accesses`], [`variables`] | The shared memory that an instruction uses, and its name |
 //! | [`calls`] | The call that precedes a return address |
 //! | [`coverage`] | The share of the code that has no points |
 //! | [`cpython_exports`] | The state and the version of CPython |
@@ -12,8 +13,9 @@
 //! | [`leaks`] | The instructions that reveal the host's processor |
 //! | [`points`] | The instructions before which a thread may stall |
 //! | [`stores`](mod@stores) | The memory that an instruction writes |
-//! | [`symbols`], [`unwind`] | The frames of a stack, with their source lines |
+//! | [`symbols`], [`unwind`], [`go_frames`] | The frames of a stack, with their source lines |
 
+mod accesses;
 mod calls;
 mod coverage;
 mod cpython_exports;
@@ -24,6 +26,7 @@ mod exports;
 mod frame;
 mod functions;
 mod go;
+mod go_frames;
 mod interpreter;
 mod leaks;
 mod points;
@@ -31,8 +34,10 @@ mod runtime;
 mod stores;
 mod symbols;
 mod unwind;
+mod variables;
 
 pub(crate) use self::{
+    accesses::{Access, Effect, effect},
     calls::{CallTarget, MAX_CALL_BYTES, is_stub},
     cpython_exports::{PythonExports, PythonVersion},
     debug_info::DebugFiles,

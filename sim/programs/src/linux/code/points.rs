@@ -392,7 +392,7 @@ fn has_memory_operand(instruction: &Instruction) -> bool {
 }
 
 /// An exchange with memory needs no prefix.
-fn is_atomic(instruction: &Instruction) -> bool {
+pub(super) fn is_atomic(instruction: &Instruction) -> bool {
     instruction.has_lock_prefix()
         || instruction.mnemonic() == Mnemonic::Xchg && has_memory_operand(instruction)
 }

@@ -14,7 +14,7 @@ pub(crate) struct AddressRegisters {
 }
 
 impl AddressRegisters {
-    fn value(&self, register: Register) -> Option<u64> {
+    pub(super) fn value(&self, register: Register) -> Option<u64> {
         match register {
             Register::FS => Some(self.fs_base),
             Register::GS => Some(self.gs_base),

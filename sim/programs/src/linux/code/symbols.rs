@@ -9,9 +9,10 @@ use super::{
     elf::{CodeSegment, Elf},
     frame::{Frame, Origin},
     functions::{UnwindTable, containing},
-    go::GoTable,
-    runtime::{is_dependency, is_go_runtime, is_native_runtime},
+    go_frames::GoFrames,
+    runtime::{is_dependency, is_generated_by_go, is_go_runtime, is_native_runtime},
     unwind::{FrameRegisters, ReadWord},
+    variables::Variables,
 };
 
 #[derive(Default)]
@@ -20,7 +21,8 @@ pub(crate) struct Symbols {
     /// Whether it is Node.js, with V8 and libuv.
     pub(crate) is_node: bool,
     dwarf: Option<DebugInfo>,
-    go: Option<GoTable>,
+    go: Option<GoFrames>,
+    variables: Variables,
     names: Vec<(Range<u64>, String)>,
     unwinding: UnwindTable,
 }
@@ -60,7 +62,8 @@ impl Symbols {
             segments: CodeSegment::all(&elf),
             is_node: names.iter().any(|(_, name)| name == "node_module_register"),
             dwarf: DebugInfo::of(debug),
-            go: GoTable::read(&elf),
+            go: GoFrames::read(&elf),
+            variables: Variables::read(&elf),
             names,
             unwinding: UnwindTable::read(&elf),
         }
@@ -74,7 +77,7 @@ impl Symbols {
     /// Returns whether [`caller`](Self::caller) is more than a guess. Go always keeps a frame pointer.
     pub(crate) fn can_unwind(&self, offset: u64) -> bool {
         self.function_start(offset).is_some()
-            || self.go.as_ref().is_some_and(|go| containing(&go.functions, offset).is_some())
+            || self.go.as_ref().is_some_and(|go| go.contains(offset))
     }
 
     pub(crate) fn caller(
@@ -83,16 +86,31 @@ impl Symbols {
         registers: FrameRegisters,
         read: ReadWord<'_>,
     ) -> Option<FrameRegisters> {
-        self.unwinding.caller(offset, registers, read)
+        match self.go.as_ref().filter(|go| go.has_frame_size(offset)) {
+            Some(go) => go.caller(offset, registers, read),
+            None => self.unwinding.caller(offset, registers, read),
+        }
+    }
+
+    pub(crate) fn variable_name(&self, offset: u64) -> Option<String> {
+        self.variables.name(offset)
+    }
+
+    /// Returns the offsets of some variables, of which one lists the goroutines.
+    pub(crate) fn goroutine_variables(&self) -> &[u64] {
+        self.go.as_ref().map_or(&[], |go| &go.goroutine_variables)
     }
 
     /// Returns the frames of an instruction of this module, from the innermost function that is inlined there.
     pub(crate) fn frames(&self, module: &str, offset: u64, files: DebugFiles<'_>) -> Vec<Frame> {
-        let in_go = self.go.as_ref().and_then(|go| go.locate(offset));
+        let in_go = self.go.as_ref().map(|go| go.lines(offset)).filter(|lines| !lines.is_empty());
         let frame = |function: Option<String>, line: Option<(&str, u32)>| {
             let unnamed = Frame::without_symbols(module, offset);
             let is_runtime = match in_go {
-                Some(_) => function.as_deref().is_none_or(is_go_runtime),
+                Some(_) => {
+                    function.as_deref().is_none_or(is_go_runtime)
+                        || line.is_some_and(|(file, _)| is_generated_by_go(file))
+                }
                 None => {
                     unnamed.is_runtime()
                         || is_native_runtime(function.as_deref(), line.map(|(file, _)| file))
@@ -114,9 +132,12 @@ impl Symbols {
             Some(demangled(name))
         };
 
+        // Go's table is the same with and without DWARF, and so is a report.
+        let has_go_frames =
+            in_go.is_some() && self.go.as_ref().is_some_and(GoFrames::has_inlined_calls);
+        let dwarf = self.dwarf.as_ref().filter(|_| !has_go_frames);
         let mut frames = Vec::new();
-        if let Some(mut inlined) = self.dwarf.as_ref().and_then(|dwarf| dwarf.frames(offset, files))
-        {
+        if let Some(mut inlined) = dwarf.and_then(|dwarf| dwarf.frames(offset, files)) {
             while let Ok(Some(addr2line::Frame { function, location, .. })) = inlined.next() {
                 let name = match function {
                     Some(function) => function.raw_name().ok().map(|name| demangled(&name)),
@@ -132,8 +153,11 @@ impl Symbols {
             return frames;
         }
 
-        if let Some((function, file, line)) = in_go {
-            return vec![frame(Some(function.into()), Some((file, line)))];
+        if let Some(lines) = &in_go {
+            let go_frame = |&(function, file, line): &(&str, &str, u32)| {
+                frame(Some(function.into()), Some((file, line)))
+            };
+            return lines.iter().map(go_frame).collect();
         }
         vec![frame(symbol(), None)]
     }

@@ -10,8 +10,10 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     code_map::{CodeFile, CodeMapping, code_mappings},
+    goroutines::Goroutine,
     live_thread::LiveThread,
     processes::Processes,
+    ptrace::Registers,
 };
 use crate::linux::{
     abi::PAGE_BYTES,
@@ -70,10 +72,40 @@ impl<'a> Unwinder<'a> {
 
     /// Returns the frames from the innermost, up to the first whose mapping is not wanted.
     pub(super) fn frames(&self, is_wanted: impl Fn(&CodeMapping) -> bool) -> Vec<Frame> {
-        let libc::user_regs_struct { rip, rsp, rbp, .. } = self.thread.registers;
-        let mut next = Some(FrameRegisters { instruction: rip, stack: rsp, frame: rbp });
-        let mut frames = Vec::new();
+        self.frames_at(self.thread.registers, is_wanted)
+    }
 
+    /// Like [`frames`](Self::frames), as if the thread had other registers.
+    pub(super) fn frames_at(
+        &self,
+        registers: Registers,
+        is_wanted: impl Fn(&CodeMapping) -> bool,
+    ) -> Vec<Frame> {
+        let Registers { rip, rsp, rbp, .. } = registers;
+        let mut frames = Vec::new();
+        self.unwind(
+            FrameRegisters { instruction: rip, stack: rsp, frame: rbp },
+            &is_wanted,
+            &mut frames,
+        );
+
+        // Go's runtime switches to the stack of the thread for some of a goroutine's work.
+        let goroutine =
+            Goroutine::of(self.thread).filter(|goroutine| !goroutine.stack.contains(&rsp));
+        if let Some(saved) = goroutine.and_then(|goroutine| goroutine.saved) {
+            self.unwind(saved, &is_wanted, &mut frames);
+        }
+        frames
+    }
+
+    /// Adds the frames of one stack.
+    fn unwind(
+        &self,
+        innermost: FrameRegisters,
+        is_wanted: impl Fn(&CodeMapping) -> bool,
+        frames: &mut Vec<Frame>,
+    ) {
+        let mut next = Some(innermost);
         while let Some(registers) = next.filter(|_| frames.len() < MAX_FRAMES) {
             // A return address may belong to the line after the call.
             let address = registers.instruction.wrapping_sub((!frames.is_empty()).into());
@@ -101,7 +133,6 @@ impl<'a> Unwinder<'a> {
             };
             next = next.filter(|caller| caller.stack > registers.stack);
         }
-        frames
     }
 
     fn word(&self, address: u64) -> Option<u64> {
@@ -150,6 +181,40 @@ impl<'a> Unwinder<'a> {
 
     fn caller(&self, site: &Site<'_>, registers: FrameRegisters) -> Option<FrameRegisters> {
         site.symbols.caller(site.offset, registers, &|address| self.word(address))
+    }
+}
+
+/// The variables of the process.
+impl Unwinder<'_> {
+    /// Returns the id and the frames of each goroutine that has no thread.
+    pub(super) fn parked_goroutines(&self) -> Vec<(u64, Vec<Frame>)> {
+        let goroutines = self.find_in_modules(|symbols, bias| {
+            let mut variables = symbols.goroutine_variables().iter();
+            variables.find_map(|offset| {
+                Goroutine::parked(self.thread.thread, bias.wrapping_add(*offset))
+            })
+        });
+
+        let with_frames = |goroutine: Goroutine| {
+            let mut frames = Vec::new();
+            self.unwind(goroutine.saved?, |_| true, &mut frames);
+            Some((goroutine.id, frames))
+        };
+        goroutines.into_iter().flatten().filter_map(with_frames).collect()
+    }
+
+    pub(super) fn variable_name(&self, address: u64) -> Option<String> {
+        self.find_in_modules(|symbols, bias| symbols.variable_name(address.wrapping_sub(bias)))
+    }
+
+    /// Searches the modules that a stack has shown so far. `find` gets the symbols of each, and the address of its offset zero.
+    fn find_in_modules<T>(&self, find: impl Fn(&Symbols, u64) -> Option<T>) -> Option<T> {
+        let cache = self.real.symbols.borrow();
+        self.mappings.iter().find_map(|mapping| {
+            let path = self.path_of(mapping, mapping.file.as_ref()?);
+            let symbols = cache.get(&(path.to_owned(), mapping.addresses.start))?;
+            find(symbols, mapping.bias_among(&symbols.segments, &self.mappings)?)
+        })
     }
 }
 

@@ -15,7 +15,8 @@ pub(crate) const INT3: u8 = 0xcc;
 /// The addresses in a thread's debug registers. Zero stands for none.
 pub(crate) type DebugRegisters = [u64; 4];
 
-const CONTROL_REGISTER: usize = 7;
+pub(super) const STATUS_REGISTER: usize = 6;
+pub(super) const CONTROL_REGISTER: usize = 7;
 /// The number of patches in one page from which it is read and written at once.
 const MIN_BULK_PATCHES: usize = 3;
 pub(super) const MAX_INSTRUCTION_BYTES: usize = 15;
@@ -91,12 +92,22 @@ fn apply(thread: RealThread, Patch { address, from, to }: Patch) {
     }
 }
 
+fn debug_register_offset(register: usize) -> AddressType {
+    (offset_of!(libc::user, u_debugreg) + register * size_of::<u64>()) as AddressType
+}
+
+pub(super) fn read_debug_register(thread: RealThread, register: usize) -> Option<u64> {
+    ptrace::read_user(thread.0, debug_register_offset(register)).ok().map(i64::cast_unsigned)
+}
+
+/// Returns whether the host has accepted the value.
+pub(super) fn write_debug_register(thread: RealThread, register: usize, value: u64) -> bool {
+    ptrace::write_user(thread.0, debug_register_offset(register), value.cast_signed()).is_ok()
+}
+
 /// Returns whether the host has accepted them.
 pub(super) fn set_debug_registers(thread: RealThread, addresses: DebugRegisters) -> bool {
-    let write = |register: usize, value: u64| {
-        let offset = offset_of!(libc::user, u_debugreg) + register * size_of::<u64>();
-        ptrace::write_user(thread.0, offset as AddressType, value.cast_signed()).is_ok()
-    };
+    let write = |register, value| write_debug_register(thread, register, value);
 
     // Each register has two bits that enable it. With all others clear, it stops the thread before an instruction.
     let mut control = 0;

@@ -11,7 +11,7 @@ use zerocopy::IntoBytes as _;
 use super::{
     breakpoints::{
         BreakpointKind, DebugRegisters, Patch, apply_all, breakpoint_kind, set_debug_registers,
-        step_over, step_within,
+        step_within,
     },
     bytecodes::after_slice,
     instructions::{Destination, Emulated, emulate_instruction},
@@ -25,6 +25,7 @@ use super::{
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
     spin::{STEPPING_FLAGS, TICKS_PER_SECOND, settle_in_cycle, start_ticks},
+    watchpoints::{Hit, Watchlist, Watchpoints},
 };
 use crate::{
     linux::abi::{Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string},
@@ -52,6 +53,8 @@ pub(crate) enum Trap {
     Breakpoint { address: u64, r14: u64 },
     /// It has reached the address in one of its debug registers.
     DebugRegister(u64),
+    /// It has made an access that conflicts with one of its [`Watchlist`].
+    Watchpoint(Hit),
     /// It waits in a cycle, and has stopped at the same instruction as in every run.
     Spin { instruction: u64 },
     /// It has used the seconds of its [`Resumption`], and has stopped at a random instruction.
@@ -69,6 +72,7 @@ pub(crate) struct Resumption {
     pub(crate) original: Option<u8>,
     /// They belong to each request, because a snapshot does not keep them.
     pub(crate) debug_registers: DebugRegisters,
+    pub(crate) watchlist: Watchlist,
     /// The instructions that have breakpoints during this request.
     pub(crate) loop_heads: Vec<LoopHead>,
     /// The CPU time after which it stops, and what is then wanted of its loop.
@@ -224,8 +228,9 @@ impl LiveThread {
 
 /// Running.
 impl LiveThread {
-    /// Runs the thread up to its next trap. If its present call has no result, the real kernel makes it first.
-    pub(super) fn run(&mut self, resumption: &Resumption) -> Trap {
+    /// Runs the thread up to its next trap. If its present call has no result, the real kernel makes it first. Also returns the
+    /// number of steps that its watchpoints have taken.
+    pub(super) fn run(&mut self, resumption: &Resumption) -> (Trap, u32) {
         self.prepare_to_run(resumption.debug_registers);
         self.map_new_code();
         let removals = loop_heads::arm(self.thread, &resumption.loop_heads);
@@ -234,22 +239,30 @@ impl LiveThread {
         let head =
             removals.iter().find(|patch| resumption.is_at_breakpoint && patch.address == next);
         let original = resumption.original.or(head.map(|patch| patch.to));
-        let passage = original.map(|byte| step_over(self.thread, next, byte));
-        let mut fault = passage.and_then(Result::err);
+        let mut watchpoints =
+            Watchpoints::new(self.thread, resumption.debug_registers, &resumption.watchlist);
+        let mut passage = original.and_then(|byte| watchpoints.step_over(self.registers, byte));
         let trap = loop {
-            let stop = fault.take().unwrap_or_else(|| self.thread.resume(None));
-            if let Some(trap) = self.trap_at(stop, resumption) {
+            let trap = match passage.take().unwrap_or_else(|| watchpoints.resume()) {
+                Ok(hit) => {
+                    self.stop_here();
+                    Some(Trap::Watchpoint(hit))
+                }
+                Err(stop) => self.trap_at(stop, resumption),
+            };
+            if let Some(trap) = trap {
                 break trap;
             }
         };
 
+        let steps = watchpoints.finish();
         apply_all(self.thread, &removals);
 
         // A thread that faults or interprets without end must still be stopped.
-        if !matches!(trap, Trap::Fault { .. } | Trap::Slice { .. }) {
+        if !matches!(trap, Trap::Fault { .. } | Trap::Slice { .. } | Trap::Watchpoint(_)) {
             self.ticks = 0;
         }
-        trap
+        (trap, steps)
     }
 
     /// Makes its present call, if that maps code which must be patched before it runs.

@@ -15,6 +15,7 @@ mod core_file;
 mod cpuid;
 mod emulation;
 mod file_memory;
+mod goroutines;
 mod host_files;
 mod instructions;
 mod launch;
@@ -22,6 +23,7 @@ mod leak_patches;
 mod live_memory;
 mod live_thread;
 mod loaded_program;
+mod lookahead;
 mod loop_heads;
 mod memory_usage;
 mod memory_watch;
@@ -37,6 +39,7 @@ mod signal_frame;
 mod spin;
 mod tracee;
 mod vdso;
+mod watchpoints;
 
 pub(crate) use self::{
     affinity::Binding,
@@ -52,6 +55,7 @@ pub(crate) use self::{
     launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
     live_thread::{Resumption, Trap},
     loaded_program::{LoadedProgram, StartIds},
+    lookahead::{Foreseen, Region},
     loop_heads::{Finding, Inquiry},
     memory_watch::MemoryLimit,
     program_copy::keep_copy,
@@ -61,4 +65,5 @@ pub(crate) use self::{
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
     tracee::{MappingSource, Tracee, Turn},
+    watchpoints::{Hit, Watchlist},
 };

@@ -84,7 +84,7 @@ pub(super) fn next_code(thread: RealThread, address: u64) -> Option<Vec<u8>> {
     thread.read(address, MAX_INSTRUCTION_BYTES).or_else(|_| thread.read(address, rest_of_page)).ok()
 }
 
-fn address_registers(registers: Registers) -> AddressRegisters {
+pub(super) fn address_registers(registers: Registers) -> AddressRegisters {
     let Registers { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, rip, fs_base, gs_base, .. } = registers;
     let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = registers;
 

@@ -15,12 +15,14 @@ use super::{
     code_map::{CodeMap, code_mappings, read_code_map},
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
+    goroutines::Goroutine,
     instructions::Destination,
     live_thread::{LiveThread, Resumption, Trap},
     loaded_program::{LoadedProgram, StartIds},
+    lookahead::{Foreseen, fork, look_ahead},
     processes::Handle,
     program_copy::while_busy,
-    ptrace::{NO_CALL, SYSCALL},
+    ptrace::{NO_CALL, Registers, SYSCALL},
     python_stack::python_stack,
     python_tracer::{Attachment, attach},
     seccomp::Filter,
@@ -47,6 +49,8 @@ pub(crate) enum MappingSource<'a> {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Turn {
     pub(crate) trap: Trap,
+    /// The steps of its watchlist that it has used.
+    pub(crate) watched_steps: u32,
     /// The uptime that its vDSO has reached.
     pub(crate) shown_uptime: u64,
     /// Whether it has loaded code that may reveal the host's processor.
@@ -172,10 +176,10 @@ impl Tracee {
 /// Running.
 impl Tracee {
     pub(crate) fn run(&mut self, resumption: Resumption) -> Turn {
-        let turn = self.advance(resumption, |thread, resumption| Turn {
-            trap: thread.run(resumption),
-            shown_uptime: thread.shown_uptime(),
-            has_leak: std::mem::take(&mut thread.has_leak),
+        let turn = self.advance(resumption, |thread, resumption| {
+            let (trap, watched_steps) = thread.run(resumption);
+            let has_leak = std::mem::take(&mut thread.has_leak);
+            Turn { trap, watched_steps, shown_uptime: thread.shown_uptime(), has_leak }
         });
 
         // No operation of several requests is in flight, and no thread has stopped for a signal.
@@ -280,6 +284,35 @@ impl Tracee {
 
     pub(crate) fn python_stack(&self, files: &dyn ProcessFiles) -> Vec<Frame> {
         self.session.inspect(|real| python_stack(real, &real.threads[&self.handle], files))
+    }
+}
+
+/// The explanation of stalls. These requests leave the cache, and change nothing that a program can see.
+impl Tracee {
+    /// Like [`backtrace`](Self::backtrace), for the instruction that it has just run.
+    pub(crate) fn backtrace_from(&self, instruction: u64, files: &dyn ProcessFiles) -> Vec<Frame> {
+        self.session.inspect(|real| {
+            let thread = &real.threads[&self.handle];
+            let registers = Registers { rip: instruction, ..thread.registers };
+            Unwinder::new(real, thread, files).frames_at(registers, |_| true)
+        })
+    }
+
+    pub(crate) fn look_ahead(&self, files: &dyn ProcessFiles) -> Vec<Foreseen> {
+        let copy = self.session.inspect_mut(|real| fork(real.thread(self.handle)));
+        let foreseen = |copy| self.session.inspect(|real| look_ahead(real, copy, files));
+        copy.map(foreseen).unwrap_or_default()
+    }
+
+    /// Returns the id of the goroutine that it runs.
+    pub(crate) fn goroutine(&self) -> Option<u64> {
+        self.session.inspect(|real| Some(Goroutine::of(&real.threads[&self.handle])?.id))
+    }
+
+    pub(crate) fn parked_goroutines(&self, files: &dyn ProcessFiles) -> Vec<(u64, Vec<Frame>)> {
+        self.session.inspect(|real| {
+            Unwinder::new(real, &real.threads[&self.handle], files).parked_goroutines()
+        })
     }
 }
 

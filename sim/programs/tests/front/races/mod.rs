@@ -1,6 +1,8 @@
 //! Stalls at instructions: what they find, how they are reported, and that a program cannot tell.
 
+mod conflicts;
 mod event_loops;
+mod goroutines;
 mod java;
 mod layouts;
 pub(super) mod python_lines;

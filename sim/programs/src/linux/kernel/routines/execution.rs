@@ -56,8 +56,9 @@ impl Kernel {
         loop {
             let resumption = self.resumption();
             let heads = resumption.loop_heads.clone();
-            let Turn { trap, shown_uptime, has_leak } =
+            let Turn { trap, watched_steps, shown_uptime, has_leak } =
                 self.threads.thread().tracee.run(resumption);
+            self.count_watched_steps(watched_steps);
             if self.threads.follow_vdso(&mut self.clock, shown_uptime) {
                 self.note_wall_reads();
             }
@@ -88,6 +89,10 @@ impl Kernel {
                     self.pass_int3(address, r14, is_head)
                 }
                 Trap::DebugRegister(address) => self.pass_generated(address),
+                Trap::Watchpoint(hit) => {
+                    self.explain_hit(hit);
+                    false
+                }
                 Trap::Fault { signal, instruction } => self.fault(signal, instruction),
             };
             if has_turn_ended {
@@ -108,6 +113,7 @@ impl Kernel {
         let seconds = self.seconds_between_stops();
         let inquiry = self.next_inquiry();
         let loop_heads = self.threads.loop_heads();
+        let watchlist = self.watchlist();
         let (thread, process) = self.threads.thread_and_process();
 
         // The handler of a signal may have come between.
@@ -121,6 +127,7 @@ impl Kernel {
             is_at_breakpoint: passed.is_some(),
             original: passed.and_then(|address| process.breakpoints.borrow().original(address)),
             debug_registers: thread.position.debug_registers,
+            watchlist,
             loop_heads,
             seconds,
             inquiry,

@@ -4,7 +4,7 @@ use harness::low_level::text::{count, length, one_line};
 use syscalls::Sysno;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::stacks::with_caller;
+use super::{goroutines::is_idle_in_go, runtimes::RUNTIMES, stacks::with_caller};
 use crate::{
     linux::{
         abi::Id,
@@ -43,7 +43,7 @@ impl Kernel {
         if is_explained && matches!(place, Place::Line { .. }) {
             self.start_at_latest_line(id, &mut frames);
         }
-        let place = match place {
+        let whereabouts = match place {
             Place::Call(_) if is_start => " at its start".into(),
             Place::Call(name) => format!(" after {name}(…){}", with_caller(&frames)),
             _ if !frames.is_empty() => with_caller(&frames),
@@ -52,16 +52,20 @@ impl Kernel {
             Place::Line { file, number } => format!(" at {}:{number}", one_line(file)),
         };
 
-        let what = format!("stalls for {}{place}", length(length_us));
+        let what = format!("stalls for {}{whereabouts}", length(length_us));
         self.recorder.trace_stall(id, &what);
-        self.recorder.note_order(NoteKind::Stall(id), format!("{} {what}", self.thread_label(id)));
+        let label = if is_explained { self.task_label(id) } else { self.thread_label(id) };
+        self.recorder.note_order(NoteKind::Stall(id), format!("{label} {what}"));
         for text in self.quote_stack(&frames) {
             self.recorder.note_order(NoteKind::Meanwhile(id), text);
         }
 
-        self.explain_progress(id, |_| "runs until it stalls too".into());
-        if let Some(explanation) = &mut self.threads.stalls.explanation {
-            explanation.intervals.entry(id).or_default();
+        self.explain_progress(id, |_| Some("runs until it stalls too".into()));
+        let Some(explanation) = &mut self.threads.stalls.explanation else { return };
+        explanation.intervals.entry(id).or_default();
+
+        if let Some(runtime) = RUNTIMES.iter().find(|runtime| !runtime.stack(self, id).is_empty()) {
+            runtime.watch_stall(self, id, place);
         }
     }
 
@@ -87,7 +91,7 @@ impl Kernel {
         {
             let place = with_caller(&self.stack(last));
             let text =
-                format!("{} overtakes {}{place}", self.thread_label(id), self.thread_label(last));
+                format!("{} overtakes {}{place}", self.task_label(id), self.task_label(last));
             self.recorder.note_order(NoteKind::Switch(xxh3_64(place.as_bytes())), text);
         }
     }
@@ -101,9 +105,10 @@ impl Kernel {
         self.explain_progress(id, |kernel| {
             let call = kernel.existing_thread(id).tracee.call();
             match Sysno::new(call.number as usize) {
-                Some(Sysno::exit) => "runs to its end".into(),
-                Some(Sysno::exit_group) => "ends its process".into(),
-                _ => format!("runs up to {}(…){}", call.name(), kernel.whereabouts(id)),
+                Some(Sysno::exit_group) => Some("ends its process".into()),
+                _ if is_idle_in_go(&kernel.stack(id)) => None,
+                Some(Sysno::exit) => Some("runs to its end".into()),
+                _ => Some(format!("runs up to {}(…){}", call.name(), kernel.whereabouts(id))),
             }
         });
     }
@@ -111,18 +116,19 @@ impl Kernel {
     pub(super) fn explain_fault(&mut self, signal: i32) {
         let id = self.threads.thread_id();
         self.explain_progress(id, |kernel| {
-            format!("gets {}{}", signal_symbol(signal), kernel.whereabouts(id))
+            Some(format!("gets {}{}", signal_symbol(signal), kernel.whereabouts(id)))
         });
     }
 
-    /// Notes, for each stalled thread, how far another has come.
-    fn explain_progress(&mut self, id: Id, describe: impl FnOnce(&Self) -> String) {
+    /// Notes, for each stalled thread, how far another has come, unless `describe` has nothing to say.
+    fn explain_progress(&mut self, id: Id, describe: impl FnOnce(&Self) -> Option<String>) {
         let explanation = self.threads.stalls.explanation.as_ref();
         if explanation.is_none_or(|explanation| explanation.intervals.is_empty()) {
             return;
         }
 
-        let text = format!("{} {}", self.thread_label(id), describe(self));
+        let Some(progress) = describe(self) else { return };
+        let text = format!("{} {progress}", self.task_label(id));
         let explanation = self.threads.stalls.explanation.as_mut().expect("it has intervals");
         for (_, interval) in explanation.intervals.iter_mut().filter(|(stalled, _)| **stalled != id)
         {

@@ -4,8 +4,8 @@ use harness::low_level::text::count;
 use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
-use super::stacks::own_frames;
-use crate::linux::{abi::Id, kernel::state::Kernel};
+use super::{goroutines::is_idle_in_go, stacks::own_frames};
+use crate::linux::{abi::Id, code::Frame, kernel::state::Kernel};
 
 /// The maximum numbers of distinct stacks in a listing, and of frames in each.
 const MAX_STACKS: usize = 8;
@@ -17,44 +17,49 @@ const CONTENDED: u32 = 2;
 impl Kernel {
     /// Describes what each thread waits for, and its stack. Threads that are alike share an entry.
     pub(crate) fn describe_threads(&self) -> Vec<String> {
-        let mut entries: Vec<(Vec<Id>, Vec<String>)> = Vec::new();
-        for id in self
-            .threads
-            .process_ids()
-            .into_iter()
-            .flat_map(|process| self.threads.threads_of(process))
-            .filter(|id| !self.is_idle_in_java(*id))
-        {
-            let frames = self.stack(id);
-            let mut lines = vec![self.describe_wait(id)];
-            lines.extend(
-                own_frames(&frames)
-                    .into_iter()
-                    .take(MAX_FRAMES)
-                    .map(|frame| format!("    {frame}")),
-            );
+        let mut entries: Vec<(Vec<String>, Vec<String>)> = Vec::new();
+        let processes = self.threads.process_ids().into_iter();
+        for (label, state, frames) in processes.flat_map(|process| self.tasks_of(process)) {
+            let own = own_frames(&frames).into_iter().take(MAX_FRAMES);
+            let lines =
+                Vec::from_iter([state].into_iter().chain(own.map(|frame| format!("    {frame}"))));
 
             match entries.iter_mut().find(|(_, other)| *other == lines) {
-                Some((ids, _)) => ids.push(id),
-                None => entries.push((vec![id], lines)),
+                Some((labels, _)) => labels.push(label),
+                None => entries.push((vec![label], lines)),
             }
         }
 
         // A runtime starts its own threads first.
         let older = entries.drain(..entries.len().saturating_sub(MAX_STACKS));
-        let omitted: usize = older.map(|(ids, _)| ids.len()).sum();
+        let omitted: usize = older.map(|(labels, _)| labels.len()).sum();
         let mut listing = Vec::new();
-        for (ids, mut lines) in entries {
-            let others = if ids.len() > 1 {
-                format!(", like {},", count(ids.len() - 1, "other"))
+        for (labels, mut lines) in entries {
+            let others = if labels.len() > 1 {
+                format!(", like {},", count(labels.len() - 1, "other"))
             } else {
                 String::new()
             };
-            lines[0] = format!("{}{others} {}", self.thread_label(ids[0]), lines[0]);
+            lines[0] = format!("{}{others} {}", labels[0], lines[0]);
             listing.extend(lines);
         }
         listing.extend((omitted > 0).then(|| format!("and {}", count(omitted, "older thread"))));
         listing
+    }
+
+    /// Returns the label, the state and the frames of each thread of a process, or of each goroutine if those are known.
+    fn tasks_of(&self, process: Id) -> Vec<(String, String, Vec<Frame>)> {
+        let mut ids = self.threads.threads_of(process);
+        ids.retain(|id| !self.is_idle_in_java(*id));
+        let task = |id: &Id| (self.task_label(*id), self.describe_wait(*id), self.stack(*id));
+        let threads = Vec::from_iter(ids.iter().map(task));
+        let Some(first) = ids.first().filter(|id| !self.existing_thread(**id).is_stopped()) else {
+            return threads;
+        };
+
+        let mut tasks = self.parked_goroutines(*first);
+        tasks.extend(threads.iter().filter(|(_, _, frames)| !is_idle_in_go(frames)).cloned());
+        if tasks.is_empty() { threads } else { tasks }
     }
 
     fn describe_wait(&self, id: Id) -> String {

@@ -2,12 +2,14 @@
 
 pub(crate) mod call;
 mod call_sites;
+mod conflicts;
 mod cores;
 mod delays;
 mod descriptors;
 mod event_loops;
 mod execution;
 mod explanations;
+mod goroutines;
 mod hangs;
 pub(crate) mod inodes;
 mod java_hangs;

@@ -379,6 +379,15 @@ impl Session {
         operation(&self.0.borrow().real)
     }
 
+    /// Like [`inspect`](Self::inspect), for an operation that makes real calls. It must leave no trace in the processes.
+    pub(in crate::linux::platform) fn inspect_mut<T>(
+        &self,
+        operation: impl FnOnce(&mut Processes) -> T,
+    ) -> T {
+        self.leave_cache();
+        operation(&mut self.0.borrow_mut().real)
+    }
+
     /// Goes on with real processes, and records nothing more.
     pub(crate) fn leave_cache(&self) {
         let State { real, head, .. } = &mut *self.0.borrow_mut();

@@ -1,9 +1,12 @@
 //! What the search and the reports need from a kind of code.
 
-use crate::linux::{
-    abi::Id,
-    code::Frame,
-    kernel::{routines::stalls::Passage, state::Kernel},
+use crate::{
+    linux::{
+        abi::Id,
+        code::Frame,
+        kernel::{routines::stalls::Passage, state::Kernel},
+    },
+    supervision::stall::Place,
 };
 
 pub(in crate::linux::kernel::routines) trait Runtime {
@@ -17,6 +20,9 @@ pub(in crate::linux::kernel::routines) trait Runtime {
     fn intercept(&self, _kernel: &mut Kernel) -> Passage {
         Passage::IsOther
     }
+
+    /// Begins the search for the other half of a race, as a thread that runs such code stalls. That must not change the run.
+    fn watch_stall(&self, _kernel: &mut Kernel, _thread: Id, _place: &Place) {}
 
     /// Returns the frames of a thread, from the innermost, or none if it runs no such code. That must not change the run.
     fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame>;

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 
 use harness::low_level::text::one_line;
 
-use super::{event_order::EventOrder, variables::Window};
+use super::{
+    conflicts::{ConflictSearch, SearchBudget},
+    event_order::EventOrder,
+    variables::Window,
+};
 use crate::linux::abi::Id;
 
 /// A quoted line then fits on a screen.
@@ -19,6 +23,13 @@ pub(crate) struct Explanation {
     /// The latest thread that has run its own code.
     pub(crate) last_runner: Option<Id>,
     pub(crate) event_order: EventOrder,
+    pub(crate) budget: SearchBudget,
+}
+
+impl Explanation {
+    pub(crate) fn interval(&mut self, stalled: Id) -> &mut Interval {
+        self.intervals.get_mut(&stalled).expect("the thread stalls")
+    }
 }
 
 /// What other threads have done during one stall.
@@ -29,6 +40,8 @@ pub(crate) struct Interval {
     pub(crate) conflict: Option<Conflict>,
     /// For a stall at a line: the names around it, and the score of the conflict so far.
     pub(crate) window: Option<(Window, u32)>,
+    /// For a stall in compiled code: the accesses that it delays.
+    pub(crate) search: Option<ConflictSearch>,
 }
 
 /// The second half of a race: another thread's use of the data that the stalled one uses.

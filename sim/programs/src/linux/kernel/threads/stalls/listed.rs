@@ -50,6 +50,10 @@ impl ListedStalls {
         self.0.is_empty()
     }
 
+    pub(crate) fn is_among_last(&self, place: &Place, count: usize) -> bool {
+        self.0.iter().rev().take(count).any(|entry| entry.stall.place == *place)
+    }
+
     /// Iterates over the places at which a thread's passes count.
     pub(crate) fn awaited(&self, thread: ThreadCount) -> impl Iterator<Item = &Place> {
         self.0.iter().filter(move |entry| entry.awaits(thread)).map(|entry| &entry.stall.place)

@@ -8,6 +8,7 @@
 //! stalls repeats that run, and a shorter list is a simpler run.
 
 pub(crate) mod breakpoints;
+pub(crate) mod conflicts;
 pub(crate) mod delays;
 pub(crate) mod event_order;
 pub(crate) mod explanation;
