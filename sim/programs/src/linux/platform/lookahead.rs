@@ -58,7 +58,7 @@ fn allocator(function: &str) -> Option<RequestedBytes> {
     Some(match function.trim_start_matches("__libc_") {
         "malloc" => |registers| registers.rdi,
         "calloc" => |registers| registers.rdi.saturating_mul(registers.rsi),
-        "realloc" => |registers| registers.rsi,
+        "realloc" | "memalign" | "aligned_alloc" => |registers| registers.rsi,
         "runtime.mallocgc" => |registers| registers.rax,
         _ => return None,
     })

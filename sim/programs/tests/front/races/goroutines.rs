@@ -1,6 +1,6 @@
 //! The reports of races in Go, whose threads trade their goroutines.
 
-use super::{run_tool, with_linked_cache};
+use super::{offered, run_tool, with_linked_cache};
 use crate::front::command::{Directory, can_run};
 
 /// Returns a directory in which Go source is compiled as `program`, without symbols and DWARF, as `go test` does.
@@ -79,4 +79,40 @@ func main() {
         assert!(report.contains(part), "no {part:?} in {report}");
     }
     assert!(!report.contains("futex"), "{report}");
+}
+
+#[test]
+#[ignore = "compiles Go's library; run by `cargo verify --all`"]
+fn go_list_of_stalls_shrinks_to_every_pass_of_one_place() {
+    // No single pass has the failure, because that needs a stall in each of four rounds.
+    const SOURCE: &str = r#"package main
+import ("sync/atomic"; "time")
+var begun, ended int32
+func work() {
+	for round := int32(1); round <= 20; round++ {
+		atomic.StoreInt32(&begun, round)
+		atomic.StoreInt32(&ended, round)
+	}
+}
+func main() {
+	go work()
+	torn := map[int32]bool{}
+	for atomic.LoadInt32(&ended) < 20 {
+		if round := atomic.LoadInt32(&begun); round > atomic.LoadInt32(&ended) {
+			torn[round] = true
+		}
+		time.Sleep(50 * time.Microsecond)
+	}
+	if len(torn) >= 4 {
+		panic("four rounds were torn")
+	}
+}"#;
+    let Some(directory) = stripped(SOURCE) else { return };
+    let report = directory.run("exec --seeds 300 -- ./program").exits_with(2);
+
+    for part in ["needs 1 stall, at every pass of its place:", "| atomic.StoreInt32(&ended, round)"]
+    {
+        assert!(report.stderr.contains(part), "no {part:?} in {}", report.stderr);
+    }
+    directory.run(offered(&report, "run only these with")).exits_with(2);
 }

@@ -69,8 +69,9 @@ const HOUSEKEEPING: [&str; 12] = [
 impl Subject {
     fn cost(self) -> u32 {
         match self {
-            Self::Variable | Self::Channel | Self::ConditionVariable | Self::WaitGroup => 0,
-            Self::Contents => 1,
+            Self::Variable | Self::Channel | Self::ConditionVariable => 0,
+            // These lose only a tie. Most workers end with a wait group, and a library's memory has no name.
+            Self::Contents | Self::WaitGroup => 1,
             // The data that a lock guards is used within a few lines.
             Self::Lock => 4 * LINE_COST,
             Self::Incidental => 8 * LINE_COST,
