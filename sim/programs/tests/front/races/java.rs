@@ -165,6 +165,31 @@ fn java_race_that_hangs_shows_the_stacks_of_java() {
 }
 
 #[test]
+#[ignore = "starts a JVM; run by `cargo verify --all`"]
+fn java_race_of_a_server_is_a_line_of_its_story() {
+    const TEST: &str = r#"workload = { operations.ping = {}, requests = 2 }
+client.tool.requests.ping = ["true"]
+
+[[role]]
+name = "server"
+command = ["java", "Server"]
+files = ["Server.class", "Server.java"]
+"#;
+    if !can_run(&["javac", "java"]) {
+        return;
+    }
+    let directory = with_linked_cache();
+    directory.write("test.toml", TEST);
+    directory.write("Server.java", include_str!("Server.java"));
+    run_tool(&directory, "javac Server.java");
+
+    let scenario = include_str!("line-stall.ron");
+    directory.write("stored.ron", scenario.replace("server.py line=16", "Server.java line=11"));
+    let story = directory.run("replay test.toml stored.ron").exits_with(1).stdout;
+    assert!(story.contains(" in Server.book at Server.java:11"), "{story}");
+}
+
+#[test]
 fn java_without_the_agent_is_reported() {
     if !can_run(&["true"]) {
         return;

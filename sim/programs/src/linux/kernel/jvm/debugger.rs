@@ -458,6 +458,7 @@ impl Debugger {
 
     fn report(&mut self, host: &mut impl Host, hit: Hit) {
         let Hit { thread, java_thread, location } = hit;
+        let origin = self.origin_of(location.method);
         let method = self.methods.get(&location.method);
         let is_place = method.is_some_and(|method| method.places.contains(&location.offset));
         let may_be_place = is_place || method.is_some_and(|method| !method.is_expanded);
@@ -469,21 +470,23 @@ impl Debugger {
             }
             None => Verdict::IsHot,
         };
-        if verdict == Verdict::Stalls {
-            self.send(Command::Frames(java_thread));
-            return self.do_next([Task::Stall(hit)]);
-        }
 
-        if may_be_place {
-            let max_passes = self.credit.max_passes(self.origin_of(location.method));
-            let commands = self
-                .breakpoints
-                .pass(location, if verdict == Verdict::IsHot { 1 } else { max_passes });
-            self.send_all(commands);
-        } else {
+        // A stall at every pass needs its breakpoint to stay, so such a pass is free while there is credit.
+        if !may_be_place {
             let command = self.breakpoints.remove(location);
             self.send_all(command);
+        } else if verdict != Verdict::Stalls || !self.credit.allows_method(origin) {
+            let is_hot = verdict == Verdict::IsHot;
+            let max_passes = if is_hot { 1 } else { self.credit.max_passes(origin) };
+            let commands = self.breakpoints.pass(location, max_passes);
+            self.send_all(commands);
         }
-        self.resume(java_thread);
+
+        if verdict == Verdict::Stalls {
+            self.send(Command::Frames(java_thread));
+            self.do_next([Task::Stall(hit)]);
+        } else {
+            self.resume(java_thread);
+        }
     }
 }

@@ -125,7 +125,8 @@ impl Kernel {
         if !self.threads.stalls.lines.are_traced || self.threads.process().command.is_some() {
             return Ok(arguments);
         }
-        let path = self.resolve(Fd::WORKING_DIRECTORY, path, LastLink::Follow)?.absolute();
+        let location = self.resolve(Fd::WORKING_DIRECTORY, path, LastLink::Follow);
+        let path = location.map(|location| location.absolute()).unwrap_or_default();
         let Some(home) = path.strip_suffix("/bin/java") else { return Ok(arguments) };
 
         let [agent, transport] =
