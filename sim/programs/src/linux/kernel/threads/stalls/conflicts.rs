@@ -51,20 +51,19 @@ const SUBJECTS: [(Subject, &[&str]); 6] = [
     (Subject::Variable, &["atomic"]),
 ];
 /// The same for a runtime's allocator and scheduler, whose state is no part of a program's race.
-const HOUSEKEEPING: [&str; 12] = [
-    "malloc",
-    "calloc",
-    "realloc",
-    "free",
+const HOUSEKEEPING: [&str; 9] = [
     "pthread_create",
     "runtime.gcwrite",
     "runtime.gopark",
+    "runtime.malloc",
     "runtime.mcall",
     "runtime.morestack",
     "runtime.newproc",
     "runtime.systemstack",
     "sudog",
 ];
+/// The ends of the names of C's allocator. A container's functions have these words too, such as `_M_realloc_insert`.
+const ALLOCATOR: [&str; 4] = ["malloc", "calloc", "realloc", "free"];
 
 impl Subject {
     fn cost(self) -> u32 {
@@ -95,6 +94,13 @@ fn has_name(frame: &Frame, parts: &[&str]) -> bool {
     parts.iter().any(|part| name.contains(part))
 }
 
+fn is_housekeeping(frame: &Frame) -> bool {
+    let name = frame.function.as_deref().unwrap_or_default();
+    frame.is_loader()
+        || has_name(frame, &HOUSEKEEPING)
+        || ALLOCATOR.iter().any(|end| name.ends_with(end))
+}
+
 /// An access on behalf of a line of the user's code.
 pub(crate) struct Use {
     pub(crate) access: Access,
@@ -107,7 +113,7 @@ impl Use {
     /// Returns `None` for an access of the runtime's own.
     pub(crate) fn new(access: Access, mut frames: Vec<Frame>) -> Option<Self> {
         let own = frames.iter().position(|frame| !frame.is_runtime() && frame.line().is_some())?;
-        if frames[..own].iter().any(|frame| frame.is_loader() || has_name(frame, &HOUSEKEEPING)) {
+        if frames[..own].iter().any(is_housekeeping) {
             return None;
         }
 
@@ -257,5 +263,27 @@ impl SearchBudget {
             self.steps = STEPS_PER_STALL;
         }
         self.stalls <= MAX_WATCHED_STALLS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subject_within(function: &str) -> Option<Subject> {
+        let access = Access { address: 8, bytes: 8, is_write: true, is_atomic: false };
+        let library = Frame::at_line(Some(function.into()), "library", 1, Origin::Runtime);
+        let own = Frame::at_line(None, "program", 1, Origin::Project);
+        Use::new(access, vec![library, own]).map(|usage| usage.subject)
+    }
+
+    #[test]
+    fn use_is_left_out_within_an_allocator_but_not_within_a_container() {
+        assert_eq!(subject_within("__libc_realloc"), None);
+        assert_eq!(subject_within("runtime.mallocgc"), None);
+        assert_eq!(
+            subject_within("std::vector<int>::_M_realloc_insert()"),
+            Some(Subject::Contents)
+        );
     }
 }
