@@ -46,8 +46,8 @@ fn describe_delayed(delayed: &DelayedUse, thread_label: &str) -> Option<String> 
 impl Kernel {
     /// Begins the search for a thread that stalls in compiled code.
     pub(super) fn begin_conflict_search(&mut self, id: Id, place: &Place) {
-        // The real kernel has yet to make a call that passes, so a copy would go on without its result.
-        let is_calling = self.existing_thread(id).is_calling();
+        // The real kernel has yet to make a call that passes, so a copy would lack its result. At an instruction, it has made that.
+        let is_calling = matches!(place, Place::Call(_)) && self.existing_thread(id).is_calling();
         let is_compiled = matches!(place, Place::Call(_) | Place::Instruction { .. })
             && !self.process_of(id).breakpoints.borrow().has_line_tracer;
         let stalls = &mut self.threads.stalls;
