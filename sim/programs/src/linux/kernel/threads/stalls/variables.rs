@@ -94,26 +94,51 @@ pub(crate) fn may_call(text: &str) -> bool {
         || words.any(|word| ["with", "for", "await", "yield", "import"].contains(&word))
 }
 
-/// The names around the line before which a thread stalls, each with its weight and its strongest use.
+/// Returns the name to which a line assigns, unless that is an attribute or an element.
+fn assigned_name(text: &str) -> Option<String> {
+    let code = code_of(text);
+    let (target, _) = code.split_once(" = ")?;
+    let name = target.split_whitespace().next_back()?;
+    name.chars().all(is_word).then(|| name.into())
+}
+
+/// The use of one name within a [`Window`].
+struct Variable {
+    weight: u32,
+    strongest: Usage,
+    /// Whether its first use assigns to the name itself.
+    begins_assigned: bool,
+    /// Whether it is then read, as the copy of a shared value is. Each thread has its own.
+    is_temporary: bool,
+}
+
+/// The names around the line before which a thread stalls.
 #[derive(Default)]
-pub(crate) struct Window(BTreeMap<String, (u32, Usage)>);
+pub(crate) struct Window(BTreeMap<String, Variable>);
 
 impl Window {
-    /// Adds a line. A name that is used both before and after the stall is the likeliest subject of a race, so weights add up.
+    /// Adds the next line. A name that is used both before and after the stall is the likeliest subject of a race, so weights add up.
     pub(crate) fn add(&mut self, text: &str, weight: u32) {
+        let assigned = assigned_name(text);
         for (name, usage) in names_in(text) {
-            let (total, strongest) = self.0.entry(name).or_insert((0, usage));
-            *total += weight;
-            *strongest = usage.max(*strongest);
+            let begins_assigned = assigned.as_ref() == Some(&name);
+            let new =
+                Variable { weight: 0, strongest: usage, begins_assigned, is_temporary: false };
+            let variable = self.0.entry(name).or_insert(new);
+
+            variable.weight += weight;
+            variable.strongest = usage.max(variable.strongest);
+            variable.is_temporary |= variable.begins_assigned && usage == Usage::Read;
         }
     }
 
     /// Returns how likely another thread's line is the other half of the race, and the name that shows that best.
     pub(crate) fn compare(&self, text: &str) -> Option<(u32, String)> {
         let score = |(name, usage): (String, Usage)| {
-            let (weight, own) = *self.0.get(&name)?;
-            let factor = match (usage, own) {
+            let Variable { weight, strongest, is_temporary, .. } = *self.0.get(&name)?;
+            let factor = match (usage, strongest) {
                 (Usage::Call, _) | (_, Usage::Call) => return None,
+                _ if is_temporary => 1,
                 (Usage::Write, _) => 4,
                 (Usage::Receiver, _) | (Usage::Read, Usage::Write) => 3,
                 (Usage::Read, Usage::Receiver) => 2,
@@ -153,6 +178,22 @@ mod tests {
         assert_eq!(write.as_ref().unwrap().1, "closed");
         assert!(write > read, "{write:?} {read:?}");
         assert_eq!(other, None);
+    }
+
+    #[test]
+    fn shared_variable_outranks_its_local_copy() {
+        for lines in [
+            ["int seen = count;", "count = seen + 1;"],
+            ["seen = self.count", "self.count = add(seen)"],
+        ] {
+            let mut window = Window::default();
+            window.add(lines[0], 2);
+            window.add(lines[1], 3);
+
+            for line in lines {
+                assert_eq!(window.compare(line).unwrap().1, "count", "{line}");
+            }
+        }
     }
 
     #[test]
