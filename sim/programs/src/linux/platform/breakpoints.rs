@@ -123,14 +123,10 @@ pub(super) fn set_debug_registers(thread: RealThread, addresses: DebugRegisters)
 fn step_past(thread: RealThread, address: u64) -> Result<u64, Stop> {
     // Only a new address counts as progress, because ticks and the end of a call stop the thread too.
     loop {
-        match thread.step() {
-            Stop::Signal(TICK) => {}
-            Stop::Signal(Signal::SIGTRAP) => {
-                let next = thread.registers().rip;
-                if next != address {
-                    return Ok(next);
-                }
-            }
+        let (stop, registers) = thread.step()?;
+        match stop {
+            Stop::Signal(Signal::SIGTRAP) if registers.rip != address => return Ok(registers.rip),
+            Stop::Signal(TICK | Signal::SIGTRAP) => {}
             other => return Err(other),
         }
     }

@@ -167,7 +167,7 @@ impl Lookahead<'_> {
             }
         }
 
-        self.registers = step(self.copy.thread).ok()?;
+        self.registers = step(self.copy.thread, &self.registers).ok()?;
         self.follow_frames(effect == Effect::Branch);
         Some(())
     }

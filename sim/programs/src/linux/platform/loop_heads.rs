@@ -54,8 +54,9 @@ struct Visits(BTreeMap<(Reverse<u64>, u64), u32>);
 
 impl Visits {
     fn add(&mut self, thread: RealThread, steps: usize) -> Result<(), Stop> {
+        let mut registers = thread.registers();
         for _ in 0..steps {
-            let registers = step(thread)?;
+            registers = step(thread, &registers)?;
             *self.0.entry((Reverse(registers.rsp), registers.rip)).or_default() += 1;
         }
         Ok(())
@@ -80,7 +81,7 @@ fn has_progress(thread: RealThread) -> Result<bool, Stop> {
                 return Ok(true);
             }
         }
-        registers = step(thread)?;
+        registers = step(thread, &registers)?;
     }
     Ok(false)
 }

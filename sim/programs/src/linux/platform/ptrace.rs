@@ -171,10 +171,23 @@ impl RealThread {
         }
     }
 
-    /// Runs the thread for one instruction.
-    pub(super) fn step(self) -> Stop {
+    /// Runs the thread for one instruction, and returns its stop with its registers there. The error is its end.
+    pub(super) fn step(self) -> Result<(Stop, Registers), Stop> {
+        const TRAP_FLAG: u64 = 0x100;
+
         required(ptrace::step(self.0, None), "PTRACE_SINGLESTEP");
-        self.wait()
+        let stop = self.wait();
+        if stop == Stop::Gone {
+            return Err(stop);
+        }
+
+        // From a step over `popfq` on, Linux takes its own trap flag for the program's, and would leave it set.
+        let mut registers = self.registers();
+        if registers.eflags & TRAP_FLAG != 0 {
+            registers.eflags &= !TRAP_FLAG;
+            self.set_registers(registers);
+        }
+        Ok((stop, registers))
     }
 
     /// Waits until a thread that has been killed is gone.

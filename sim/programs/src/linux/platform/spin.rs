@@ -37,6 +37,8 @@ const STEPS_PER_TICK: usize = 16;
 const MAX_KNOWN_INSTRUCTIONS: usize = 16_384;
 /// The trap and resume flags. A system call copies the flags to r11, where these would show that the thread was stepped.
 pub(super) const STEPPING_FLAGS: u64 = 0x1_0100;
+/// The opcode that pushes the flags, as the stubs of a JVM do.
+const PUSHFQ: u8 = 0x9c;
 
 /// Starts the timer of a new process.
 pub(super) fn start_ticks(thread: RealThread, base: &Registers) -> Result<(), Errno> {
@@ -45,26 +47,39 @@ pub(super) fn start_ticks(thread: RealThread, base: &Registers) -> Result<(), Er
     thread.call(base, Sysno::setitimer, &[libc::ITIMER_VIRTUAL as u64, SCRATCH, 0]).map(drop)
 }
 
+/// Clears the trap flag in the copy of the flags that a step has pushed, if it has. A later `popfq` would raise SIGTRAP with it.
+fn hide_pushed_trap_flag(thread: RealThread, before: &Registers, after: &Registers) {
+    let is_short_push = after.rip == before.rip + 1 && after.rsp == before.rsp.wrapping_sub(8);
+    if is_short_push
+        && thread.read_value(before.rip) == Ok(PUSHFQ)
+        && let Ok(flags) = thread.read_value::<u64>(after.rsp)
+    {
+        // The thread has just written there.
+        let _ = thread.write(after.rsp, (flags & !STEPPING_FLAGS).as_bytes());
+    }
+}
+
 /// Executes one instruction and returns the registers after it, unless the thread stops for another reason.
-pub(super) fn step(thread: RealThread) -> Result<Registers, Stop> {
-    loop {
-        match thread.step() {
+pub(super) fn step(thread: RealThread, before: &Registers) -> Result<Registers, Stop> {
+    let mut registers = loop {
+        let (stop, registers) = thread.step()?;
+        match stop {
             Stop::Signal(Signal::SIGTRAP) if breakpoint_kind(thread.signal_code()).is_none() => {
-                break;
+                break registers;
             }
             // The timer keeps running while the thread is stepped.
             Stop::Signal(TICK) => {}
             other => return Err(other),
         }
-    }
+    };
 
     // An untrapped call has copied the flags to r11.
-    let mut registers = thread.registers();
     let has_made_call = registers.orig_rax != NO_CALL;
     if has_made_call {
         registers.r11 &= !STEPPING_FLAGS;
         thread.set_registers(registers);
     }
+    hide_pushed_trap_flag(thread, before, &registers);
     Ok(registers)
 }
 
@@ -113,7 +128,7 @@ fn is_round_idle(thread: RealThread, length: usize) -> Result<bool, Stop> {
                 originals.entry(address).or_insert(byte);
             }
         }
-        registers = step(thread)?;
+        registers = step(thread, &registers)?;
     }
 
     Ok(state_of(registers) == state_of(first)
@@ -129,8 +144,10 @@ fn find_cycle(thread: RealThread, max_length: usize) -> Result<Option<Vec<[u64; 
     let first_stack = stack();
 
     let mut states = vec![state_of(first)];
+    let mut registers = first;
     while states.len() < max_length {
-        let next = state_of(step(thread)?);
+        registers = step(thread, &registers)?;
+        let next = state_of(registers);
         if next == states[0] && stack() == first_stack {
             return Ok(Some(states));
         }
@@ -174,8 +191,9 @@ pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Sto
 
     // The tick has found the thread anywhere in the cycle, but the least state is the same in every run.
     let least = (0..states.len()).min_by_key(|index| states[*index]).unwrap_or(0);
+    let mut registers = thread.registers();
     for _ in 0..least {
-        step(thread)?;
+        registers = step(thread, &registers)?;
     }
     Ok(true)
 }

@@ -129,7 +129,7 @@ impl<'a> Watchpoints<'a> {
 
             self.steps += 1;
             let before = registers;
-            registers = step(self.thread)?;
+            registers = step(self.thread, &before)?;
 
             // The end of a call stops the thread too, before its next instruction.
             let has_run = registers.rip != before.rip || registers.rcx != before.rcx;

@@ -158,6 +158,24 @@ fn program_cannot_tell_that_it_has_breakpoints() {
 }
 
 #[test]
+fn stepping_leaves_no_trap_flag_on_the_stack() {
+    const SOURCE: &str = r#"#include <pthread.h>
+void *work(void *unused) {
+    for (long round = 0; round < 5000000; round++)
+        __asm__ volatile("sub $128, %%rsp; pushfq; nop; popfq; add $128, %%rsp" ::: "cc");
+    return unused;
+}
+int main(void) {
+    pthread_t thread;
+    pthread_create(&thread, 0, work, 0);
+    work(0);
+    return pthread_join(thread, 0);
+}"#;
+    let Some(directory) = compiled(SOURCE, "-g") else { return };
+    directory.run("exec -- ./program").exits_with(0);
+}
+
+#[test]
 fn core_has_no_breakpoints() {
     const SOURCE: &str = "#include <pthread.h>
 #include <stdlib.h>
