@@ -1,11 +1,13 @@
-//! CPython's tests of the system interface, on the real kernel and under `exec`; and the stacks of each of its versions.
+//! CPython's tests of the system interface, on the real kernel and under `exec`; and the lines and stacks of each of its versions.
 
 use std::{path::Path, process::Command};
 
 use super::{
     command::can_run,
     images::{built, succeed},
-    races::python_stacks::assert_hang_shows_python_frames,
+    races::{
+        python_lines::assert_lines_get_stalls, python_stacks::assert_hang_shows_python_frames,
+    },
 };
 use crate::skip;
 
@@ -32,7 +34,7 @@ fn system_tests_pass_or_are_reported() {
 
 #[test]
 #[ignore = "installs eight versions of Python; run by `cargo verify --long`"]
-fn stack_is_read_in_each_version() {
+fn each_version_has_lines_and_stacks() {
     if !can_run(&["micromamba"]) {
         return;
     }
@@ -46,5 +48,6 @@ fn stack_is_read_in_each_version() {
         };
         let python = built(&format!("python-{version}"), &[], install).join("bin/python3");
         assert_hang_shows_python_frames(python.to_str().unwrap());
+        assert_lines_get_stalls(python.to_str().unwrap());
     }
 }

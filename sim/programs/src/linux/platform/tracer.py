@@ -189,10 +189,14 @@ def trace() -> bool:
             assigns[code.co_filename, number] = pass_place(code, -number)
         elif event == "line":
             # Single opcodes are slow, so only a line's first pass shows whether the others need them.
-            frame.f_trace_opcodes = assigns.get((code.co_filename, number), True)
+            needs_opcodes = assigns.get((code.co_filename, number), True)
             assigns.setdefault((code.co_filename, number), False)
-            if not pass_place(code, number):
-                frame.f_trace_lines = frame.f_trace_opcodes = False
+            # A signal's handler may raise during a stall. Python 3.9 loses that exception if an opcode's event follows.
+            frame.f_trace_opcodes = False
+            if pass_place(code, number):
+                frame.f_trace_opcodes = needs_opcodes
+            else:
+                frame.f_trace_lines = False
                 hot.add(code.co_code)
         return on_line
 

@@ -51,15 +51,33 @@ def main():
     assert is_done
 main()
 ";
+    // A signal's handler raises within the tracer.
+    const ALARM: &str = "import signal, threading, time
+def expire(*arguments):
+    raise TimeoutError
+def work():
+    signal.signal(signal.SIGALRM, expire)
+    signal.setitimer(signal.ITIMER_REAL, 0.05)
+    try:
+        abs(1)
+        time.sleep(0)
+        abs(2)
+    except TimeoutError:
+        return 0
+    return 1
+threading.Thread().start()
+raise SystemExit(work())
+";
     let directory = with_tally();
     assert_finds_the_tally(&directory, &format!("{python} -S tally.py"));
 
-    directory.write("closure.py", CLOSURE);
-    let stall = "file=closure.py line=10 pass=every us=100000";
-    directory.write("stalls", format!("seed = 1\nlines = true\nstalls = ['{stall}']"));
-    let run = directory.run(&format!("exec --stalls stalls -- {python} -S closure.py"));
-    let report = run.exits_with(0).stderr;
-    assert!(report.contains("closure.py:10"), "{report}");
+    for source in [CLOSURE, ALARM] {
+        directory.write("held.py", source);
+        directory.write("stalls", "seed = 1\nstalls = ['file=held.py line=10 us=100000']");
+        let run = directory.run(&format!("exec --stalls stalls -- {python} -S held.py"));
+        let report = run.exits_with(0).stderr;
+        assert!(report.contains("held.py:10"), "{python}: {report}");
+    }
 }
 
 #[test]

@@ -75,10 +75,15 @@ pub(crate) fn names_in(text: &str) -> BTreeMap<String, Usage> {
     while let Some(start) = rest.find(is_word) {
         let length = rest[start..].find(|letter| !is_word(letter)).unwrap_or(rest.len() - start);
         let name = &rest[start..start + length];
+        let is_argument = rest[..start].trim_end().ends_with(['(', ',']);
         rest = &rest[start + length..];
 
         let is_reserved = RESERVED.split_whitespace().any(|word| word == name);
-        if !is_reserved && !name.starts_with(|letter: char| letter.is_numeric()) {
+        let is_keyword_argument = is_argument && rest.starts_with('=') && !rest.starts_with("==");
+        if !is_reserved
+            && !is_keyword_argument
+            && !name.starts_with(|letter: char| letter.is_numeric())
+        {
             let usage = names.entry(name.to_owned()).or_insert(Usage::Call);
             *usage = usage_before(rest).max(*usage);
         }
@@ -156,7 +161,7 @@ mod tests {
 
     #[test]
     fn names_have_their_uses_without_keywords_strings_or_comments() {
-        let names = names_in(r#"self.free[key] += pool.take("a \" b", size == 3)  # c = 1"#);
+        let names = names_in(r#"self.free[key] += pool.take("a \" b", size == 3, end=0)  # c = 1"#);
         let expected = [
             ("free", Usage::Write),
             ("key", Usage::Read),
