@@ -200,8 +200,12 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .part_of(&["unmodified"]),
         step("runners", &["programs"], "--ignored runners:: java_race_ races::goroutines::")
             .evidence(Evidence::PassedTests(4)),
-        step("flaky", &["programs"], "--ignored ::runner_ ::sample_of_cargo_ --skip runners::")
-            .evidence(Evidence::PassedTests(10)),
+        step(
+            "flaky",
+            &["programs"],
+            "--ignored ::runner_ ::sample_of_cargo_ _of_a_jvm_ --skip runners::",
+        )
+        .evidence(Evidence::PassedTests(10)),
         step("api", &["compatibility"], "--ignored --nocapture api::")
             .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
             .part_of(&["semver"]),
