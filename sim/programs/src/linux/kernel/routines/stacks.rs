@@ -92,8 +92,18 @@ impl Kernel {
     /// Returns the text of a frame's line, if its source is at hand.
     pub(super) fn quote(&self, frame: &Frame) -> Option<String> {
         let SourceLine { file, number } = frame.line().filter(|_| !frame.is_runtime())?;
-        let source = self.read_source(file)?;
-        quoted(source.lines().nth((*number as usize).checked_sub(1)?)?)
+        let index = (*number as usize).checked_sub(1)?;
+        if let Some(traced) = self.threads.stalls.lines.sources.get(file) {
+            return quoted(traced.get(index)?);
+        }
+
+        let source = self.can_look_up_freely().then(|| self.read_source(file))??;
+        quoted(source.lines().nth(index)?)
+    }
+
+    /// Returns whether a report may look up a path that the program has not. In an image, the first lookup of a name changes the disk.
+    fn can_look_up_freely(&self) -> bool {
+        self.namespace.mounts().is_none()
     }
 
     /// Returns the target of a path that passes through a link of the node's. The working directory has those for large directories.
@@ -156,6 +166,7 @@ impl ProcessFiles for Files<'_> {
     }
 
     fn read(&self, path: &str) -> Option<Vec<u8>> {
-        self.kernel.read_for_report(path, MAX_DEBUG_BYTES)
+        let kernel = self.kernel;
+        kernel.can_look_up_freely().then(|| kernel.read_for_report(path, MAX_DEBUG_BYTES))?
     }
 }
