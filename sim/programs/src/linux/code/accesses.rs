@@ -31,7 +31,7 @@ impl Access {
     }
 }
 
-/// What one step of an instruction does.
+/// The effect of a single step over an instruction.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Effect {
     /// Pushes, pops and thread-local storage are left out.

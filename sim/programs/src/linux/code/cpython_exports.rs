@@ -6,7 +6,7 @@ use object::{
     read::elf::{FileHeader as _, SectionHeader as _, Sym as _},
 };
 
-/// What a file shows of its version.
+/// The evidence of a file's version.
 #[derive(Clone, Copy)]
 pub(crate) enum PythonVersion {
     /// The minor version, from a function that it has added to the API.

@@ -45,7 +45,7 @@ impl HostStatus {
     }
 }
 
-/// What has been found at the host's paths.
+/// The cached results of lookups of the host's paths.
 #[derive(Default)]
 struct KnownPaths {
     /// The paths that have been resolved, with the target of each that is a link. The dynamic loader walks the same

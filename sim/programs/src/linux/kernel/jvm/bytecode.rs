@@ -11,7 +11,7 @@ const TABLESWITCH: u8 = 0xaa;
 const LOOKUPSWITCH: u8 = 0xab;
 const WIDE: u8 = 0xc4;
 
-/// What an instruction may have to do with other threads.
+/// The ways in which an instruction can interact with other threads.
 #[derive(Clone, Copy, PartialEq)]
 enum Effect {
     Load,

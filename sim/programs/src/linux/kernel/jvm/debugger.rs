@@ -36,7 +36,7 @@ const MAX_SAMPLE_HALVINGS: u64 = 2;
 
 const NO_LINES: &str = "has Java classes without line numbers, whose lines get no stalls; compile them without -g:none";
 
-/// What becomes of a thread that has reported a line.
+/// The decision on a thread that has reported a line.
 #[derive(PartialEq)]
 pub(crate) enum Verdict {
     GoesOn,

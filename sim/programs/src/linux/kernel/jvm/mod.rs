@@ -1,4 +1,4 @@
-//! What the supervisor knows of Java. It has no I/O: `routines/runtimes/jvm.rs` and `routines/java_hangs.rs` connect it to a process.
+//! The debugger of Java. It has no I/O: `routines/runtimes/jvm.rs` and `routines/java_hangs.rs` connect it to a process.
 
 mod breakpoints;
 mod bytecode;

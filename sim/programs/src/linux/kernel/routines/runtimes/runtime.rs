@@ -1,4 +1,4 @@
-//! What the search and the reports need from a kind of code.
+//! The interface of a kind of code to the search and the reports.
 
 use crate::{
     linux::{

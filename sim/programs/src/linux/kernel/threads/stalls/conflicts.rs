@@ -23,7 +23,7 @@ const MAX_STEPPED_STALLS: u32 = 4;
 /// The hits after which an address is no longer watched. A thread that polls it would otherwise stop at each round.
 const MAX_HITS: u32 = 64;
 
-/// What an access is about, by the functions of libraries that make it.
+/// The subject of an access, inferred from the library functions that make it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Subject {
     /// The user's own code makes it, or an atomic operation.
