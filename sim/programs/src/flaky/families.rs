@@ -18,18 +18,28 @@ pub(super) struct Families {
     start_cost: u64,
     tests_cost: u64,
     max_size: u64,
+    /// The first of the *spare* families. Their runs only draw another start, as the first run of any family does.
+    first_spare: Option<u64>,
 }
 
 impl Families {
     /// Gives each plan a family of its own.
     pub(super) fn single(start_cost: u64, tests_cost: u64) -> Self {
-        Self { start_cost, tests_cost, max_size: 1 }
+        Self { start_cost, tests_cost, max_size: 1, first_spare: None }
     }
 
     pub(super) fn growing(start_cost: u64, tests_cost: u64) -> Self {
         assert!(start_cost > 0, "a start has a cost, so that a family has a plan");
         let single = Self::single(start_cost, tests_cost);
         Self { max_size: (STARTS_PER_FAMILY * start_cost).div_ceil(single.branch_cost()), ..single }
+    }
+
+    pub(super) fn with_spares_from(self, family: u64) -> Self {
+        Self { first_spare: Some(family), ..self }
+    }
+
+    fn cold_cost(self) -> u64 {
+        self.start_cost + self.tests_cost
     }
 
     fn branch_cost(self) -> u64 {
@@ -52,7 +62,20 @@ impl Families {
 
     /// Returns the work of all runs of a family.
     pub(super) fn cost(self, family: u64) -> u64 {
-        self.start_cost + self.tests_cost + (self.size(family) - 1) * self.branch_cost()
+        self.cold_cost() + (self.size(family) - 1) * self.branch_cost()
+    }
+
+    /// Returns the charge for a family in a search with a number of seeds.
+    ///
+    /// Each run counts as cold. A branch takes a seed like any other run, so at its true cost it would take those of the cold lanes.
+    pub(super) fn price(self, family: u64) -> u64 {
+        let price = self.size(family) * self.cold_cost();
+        if self.first_spare.is_none_or(|first| family < first) {
+            return price;
+        }
+
+        // With their share of the seeds, spare runs would take most of the time. So each pays for the branches that it outlasts.
+        price * self.cold_cost() / self.branch_cost()
     }
 }
 

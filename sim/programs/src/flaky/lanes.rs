@@ -102,7 +102,7 @@ pub(super) struct Lane {
     /// The position of its program.
     pub(super) subject: usize,
     pub(super) kind: Kind,
-    tests: Tests,
+    pub(super) tests: Tests,
     pub(super) families: Families,
     /// Its share of the budget, relative to all other lanes.
     pub(super) weight: f64,
@@ -295,11 +295,38 @@ impl Source<'_> {
         }
     }
 
-    /// Returns a clock that puts a boundary between two reads of each test, until each pair has had each boundary.
-    fn boundary_clock(&self, profile: &ClockProfile, number: u64) -> Option<Clock> {
+    /// Divides the plans of a lane whose tests have some cost.
+    fn families(&self, kind: Kind, cost: u64) -> Families {
+        let survey = self.survey;
+        let single = Families::single(survey.start_cost, cost);
+        match (kind, &survey.clock) {
+            _ if !survey.shares_start => single,
+            (Kind::Clock, Some(profile)) => single.with_spares_from(self.boundary_runs(profile)),
+            _ if kind.shares_start(self.options) => Families::growing(survey.start_cost, cost),
+            _ => single,
+        }
+    }
+
+    /// Returns the number of boundaries: the end of a month, and perhaps the change to summer time.
+    fn boundaries(&self) -> u64 {
         // A zone of the user's has its own changes, and its midnight is not ours.
         let has_summer_time = !self.subject.program.invocation.variables.contains_key("TZ");
-        let boundaries = 1 + u64::from(has_summer_time);
+        1 + u64::from(has_summer_time)
+    }
+
+    /// Returns the number of runs after which each gap around the reads of each test has had each boundary.
+    fn boundary_runs(&self, profile: &ClockProfile) -> u64 {
+        let max_reads = profile.reads.iter().map(|(_, reads)| reads.len()).max().unwrap_or(0);
+        (max_reads as u64 + 1) * self.boundaries()
+    }
+
+    /// Returns a clock that puts a boundary between two reads of each test, until each pair has had each boundary.
+    fn boundary_clock(&self, profile: &ClockProfile, number: u64) -> Option<Clock> {
+        if number >= self.boundary_runs(profile) {
+            return None;
+        }
+
+        let boundaries = self.boundaries();
         let (boundary, zone) = if number.is_multiple_of(boundaries) {
             (calendar::end_of_long_month(self.date), None)
         } else {
@@ -307,11 +334,6 @@ impl Source<'_> {
         };
 
         let round = number / boundaries;
-        let max_reads = profile.reads.iter().map(|(_, reads)| reads.len()).max().unwrap_or(0);
-        if round > max_reads as u64 {
-            return None;
-        }
-
         let step = |(test, reads): &(String, Vec<Duration>)| {
             let gap = (round + derive(self.options.seed, test) % READ_STRIDE) * READ_STRIDE
                 % (reads.len() as u64 + 1);
@@ -343,11 +365,7 @@ pub(super) fn all(sources: &[Source<'_>], is_wanted: &dyn Fn(usize, &str) -> boo
             own.into_iter().filter(|(kind, ..)| kind.is_wanted(source.options))
         {
             *counts.entry(kind).or_default() += 1.0;
-            let families = if source.survey.shares_start && kind.shares_start(source.options) {
-                Families::growing(source.survey.start_cost, cost)
-            } else {
-                Families::single(source.survey.start_cost, cost)
-            };
+            let families = source.families(kind, cost);
             lanes.push(Lane { subject, kind, tests, families, weight: kind.weight() });
         }
     }

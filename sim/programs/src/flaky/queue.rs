@@ -1,7 +1,7 @@
 //! The choice of the next runs, by weighted fair queueing (Demers, Keshav and Shenker, 1989).
 //!
 //! The lane that would have used the least of its share after one more family goes next. A search with a time limit measures the runs.
-//! One with only a number of seeds takes their work from the first run instead, so that it is the same every time.
+//! One with a number of seeds charges their [prices](Families::price) instead, so that it is the same every time.
 //!
 //! One job runs an entire family, so a search has no more snapshots than jobs.
 
@@ -15,7 +15,9 @@ const SECONDS_PER_CALL: f64 = 30e-6;
 struct Account {
     weight: f64,
     families: Families,
-    /// The number of the families that have been dealt, and their work in system calls.
+    /// The charge for a family, in system calls.
+    charge_for: fn(Families, u64) -> u64,
+    /// The number of the families that have been dealt, and the sum of their charges.
     started: u64,
     started_cost: u64,
     /// The work and the real time of those that have ended.
@@ -30,8 +32,8 @@ impl Account {
             0 => SECONDS_PER_CALL,
             cost => self.measured.as_secs_f64() / cost as f64,
         };
-        (self.started_cost + self.families.cost(self.started)) as f64 * seconds_per_call
-            / self.weight
+        let next = (self.charge_for)(self.families, self.started);
+        (self.started_cost + next) as f64 * seconds_per_call / self.weight
     }
 }
 
@@ -55,9 +57,11 @@ pub(super) struct Ticket {
 
 impl<'a> Queue<'a> {
     pub(super) fn new(lanes: &[Lane], options: &'a Options) -> Self {
+        let charge_for = if options.seeds.is_some() { Families::price } else { Families::cost };
         let account = |lane: &Lane| Account {
             weight: lane.weight,
             families: lane.families,
+            charge_for,
             started: 0,
             started_cost: 0,
             measured_cost: 0,
@@ -91,7 +95,7 @@ impl<'a> Queue<'a> {
 
         let family = family_after(account.started);
         account.started += 1;
-        account.started_cost += account.families.cost(family);
+        account.started_cost += (account.charge_for)(account.families, family);
 
         let first = account.families.numbers(family).start;
         let runs = account.families.size(family).min(max_runs);
@@ -110,5 +114,47 @@ impl<'a> Queue<'a> {
         let account = &mut self.accounts[ticket.lane];
         account.measured_cost += account.families.cost(ticket.family);
         account.measured += time;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter;
+
+    use super::*;
+    use crate::{
+        exec::{runner::interface::Tests, target::Target},
+        flaky::lanes::Kind,
+    };
+
+    /// A start like that of pytest, before a test that costs next to nothing.
+    const START_COST: u64 = 8_000;
+
+    /// Returns the runs that a cold lane gets beside one of the same weight whose runs share their start.
+    fn runs_of_cold_lane(cold: Families, seeds: u64) -> usize {
+        let lane =
+            |kind, families| Lane { subject: 0, kind, tests: Tests::All, families, weight: 1.0 };
+        let lanes = [lane(Kind::Clock, cold), lane(Kind::Race, Families::growing(START_COST, 0))];
+        let options = Options { seeds: Some(seeds), ..Options::new(Target::default()) };
+
+        let mut queue = Queue::new(&lanes, &options);
+        iter::from_fn(|| queue.next()).filter(|ticket| ticket.lane == 0).count()
+    }
+
+    #[test]
+    fn branches_leave_a_cold_lane_its_share_of_the_seeds() {
+        for seeds in [10, 100, 1_000] {
+            let runs = runs_of_cold_lane(Families::single(START_COST, 0), seeds);
+            assert!(runs as u64 >= seeds / 2, "{runs} of {seeds} runs");
+        }
+    }
+
+    #[test]
+    fn spare_runs_get_their_share_of_the_time() {
+        let cold = Families::single(START_COST, 0).with_spares_from(20);
+        let spare_runs = runs_of_cold_lane(cold, 1_000) - 20;
+
+        // One cold run lasts as long as eight branches.
+        assert!((100..120).contains(&spare_runs), "{spare_runs}");
     }
 }

@@ -235,7 +235,7 @@ fn sample_of_pytest_has_each_cause() {
     for (name, text) in SAMPLE {
         directory.write(name, text);
     }
-    let search = format!("flaky --json --date 2030-05-15 --seeds 200 -- {PYTHON} -m pytest");
+    let search = format!("flaky --json --date 2030-05-15 --seeds 100 -- {PYTHON} -m pytest");
 
     let report = directory.run(&search).exits_with(1).json();
     let expected = [
