@@ -37,7 +37,7 @@ pub fn find_or_install(program: &str, install: &str) -> Option<PathBuf> {
     });
     std::fs::create_dir_all(root().join("target/tmp")).expect("a directory");
     // Tests in other threads and processes may need the same program.
-    let lock = File::create(prefix.with_extension("lock")).expect("a lock file");
+    let lock = File::create(prefix.with_added_extension("lock")).expect("a lock file");
     lock.lock().expect("a lock");
 
     let installed = prefix.join("bin").join(program);

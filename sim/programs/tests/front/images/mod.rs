@@ -35,10 +35,10 @@ pub(super) fn succeed(command: &mut Command) -> String {
 /// Returns a path under the build's directory, which `create` makes unless it is newer than all of `sources`.
 pub(super) fn built(name: &str, sources: &[PathBuf], create: impl FnOnce(&Path)) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let lock = File::create(path.with_extension("lock")).unwrap();
+    let lock = File::create(path.with_added_extension("lock")).unwrap();
     lock.lock().unwrap();
 
-    let stamp = path.with_extension("built");
+    let stamp = path.with_added_extension("built");
     let time = |path: &Path| path.metadata().and_then(|status| status.modified()).ok();
     if time(&stamp).is_none() || sources.iter().any(|source| time(source) > time(&stamp)) {
         create(&path);
