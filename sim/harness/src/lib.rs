@@ -140,7 +140,7 @@ pub mod ambient {
 #[doc(hidden)]
 pub mod arguments {
     pub use crate::{
-        sim::arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
+        sim::arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs, story_time},
         util::duration::{parse_duration, parse_seconds_or_duration},
     };
 }
@@ -154,7 +154,9 @@ pub mod guest {
 /// The signals that interrupt a command, for `orrery-sim` and `cargo sim`.
 #[doc(hidden)]
 pub mod interrupt {
-    pub use crate::util::interrupt::{Signal, SignalGuard, catch_signals, received};
+    pub use crate::util::interrupt::{
+        DebuggerGuard, Signal, SignalGuard, catch_signals, received, yield_to_debugger,
+    };
 }
 
 /// The check and the report of a recorded history, for the crate `programs`.

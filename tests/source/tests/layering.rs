@@ -71,7 +71,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "linux",
-        "abi code < platform trace < kernel < boot syscalls < supervisor",
+        "abi code < platform trace < debugger kernel < boot syscalls < supervisor",
     ),
     (
         "sim/programs/src",
@@ -401,11 +401,13 @@ fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
 fn only_the_platform_of_the_supervisor_touches_the_host() {
     const HOST_MODULES: [&str; 6] =
         ["std::env", "std::fs", "std::os", "std::process", "std::thread", "nix::"];
+    /// A debugger's session begins after the run.
+    const EXEMPT_LAYERS: [&str; 3] = ["abi", "platform", "debugger"];
     const PLAIN_VALUES: [&str; 2] = ["nix::errno::Errno", "nix::sys::signal::Signal"];
 
     let mut files = package("sim/programs/src");
     files.retain(|module, _| {
-        matches!(&module[..], [linux, layer, ..] if linux == "linux" && layer != "abi" && layer != "platform")
+        matches!(&module[..], [linux, layer, ..] if linux == "linux" && !EXEMPT_LAYERS.contains(&&**layer))
     });
     assert!(!files.is_empty());
 

@@ -4,13 +4,14 @@
 //! gains a file, and would then run differently. Only the core file of a fatal signal cannot wait.
 
 use std::{
+    any::Any,
     collections::BTreeMap,
     ops::RangeInclusive,
     path::PathBuf,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use super::{tcp::capture::SentPacket, topology::NodeId};
+use super::{debugger::Recording, tcp::capture::SentPacket, topology::NodeId};
 
 /// The exports that a replay is asked for, and their content so far.
 #[derive(Default)]
@@ -18,8 +19,10 @@ pub struct Exports {
     /// The directory for the nodes' disks, and that for their core files.
     pub(crate) files: Option<PathBuf>,
     pub(crate) cores: Option<PathBuf>,
-    /// The nodes that get core files, unless all do.
-    pub(crate) core_nodes: Option<RangeInclusive<NodeId>>,
+    /// Whether the starts of nodes are recorded for a debugger.
+    pub(crate) is_recorded: bool,
+    /// The nodes that get core files or are recorded, unless that applies to all.
+    pub(crate) nodes: Option<RangeInclusive<NodeId>>,
     /// The time before which the run stops, in microseconds.
     pub(crate) stop_us: Option<u64>,
     pub(crate) collected: Mutex<Collected>,
@@ -33,6 +36,7 @@ pub(crate) struct Collected {
     /// For each core file, the command that opens it.
     pub(crate) cores: Vec<Result<String, String>>,
     pub(crate) are_cores_due: bool,
+    pub(crate) recordings: BTreeMap<NodeId, Vec<Recording>>,
     /// Why the copy of the disks is incomplete, if it is.
     pub(crate) file_error: Option<String>,
 }
@@ -57,10 +61,13 @@ impl Exports {
         collected.are_cores_due = self.stop_us.is_some() || collected.cores.is_empty();
     }
 
+    fn includes(&self, node: NodeId) -> bool {
+        self.nodes.as_ref().is_none_or(|nodes| nodes.contains(&node))
+    }
+
     /// Returns the start of the paths of a node's core files, if it gets any.
     pub fn core_prefix(&self, node: NodeId, name: &str) -> Option<PathBuf> {
-        let is_wanted = self.core_nodes.as_ref().is_none_or(|nodes| nodes.contains(&node));
-        self.cores.as_ref().filter(|_| is_wanted).map(|directory| directory.join(name))
+        self.cores.as_ref().filter(|_| self.includes(node)).map(|directory| directory.join(name))
     }
 
     /// Returns whether a guest that is dropped now must write its core files.
@@ -71,5 +78,15 @@ impl Exports {
     /// Records the command that opens a core file, or why there is none.
     pub fn add_core(&self, command: Result<String, String>) {
         self.collected().cores.push(command);
+    }
+
+    /// Returns whether the starts of a node must be recorded for a debugger.
+    pub fn records(&self, node: NodeId) -> bool {
+        self.is_recorded && self.includes(node)
+    }
+
+    /// Keeps the recording of a node's latest start for the [`DebugSession`](super::debugger::DebugSession).
+    pub fn add_recording(&self, node: NodeId, recording: Box<dyn Any + Send>) {
+        self.collected().recordings.entry(node).or_default().push(recording);
     }
 }

@@ -1,6 +1,7 @@
 //! The simulated platform that all kinds of node share: files, TCP and UDP, host names, and limits. A replay
 //! exports its state, and runs of programs share its prefix cache.
 
+pub(crate) mod debugger;
 pub(crate) mod exports;
 pub mod fs;
 pub(crate) mod kernel;

@@ -60,7 +60,8 @@ pub enum Command {
 
 /// The arguments of a replay.
 #[derive(Args)]
-#[command(group(ArgGroup::new("export").multiple(true).args(["files", "logs", "pcap", "cores"])))]
+#[command(group(ArgGroup::new("export").multiple(true).args(["files", "logs", "pcap", "cores", "gdb"])))]
+#[command(group(ArgGroup::new("inspection").args(["cores", "gdb"])))]
 pub struct ReplayArgs {
     #[command(flatten)]
     pub(super) source: Source,
@@ -85,15 +86,24 @@ pub struct ReplayArgs {
     /// Write core files for gdb into this new directory: at a fatal signal, and otherwise when the run stops or ends.
     #[arg(long, value_name = "DIR")]
     pub(super) cores: Option<PathBuf>,
-    /// Write the core files of only this node or role.
-    #[arg(long, value_name = "NODE", requires = "cores")]
+    /// Debug a program of the run in gdb, forward and backward. With a port, only listen on loopback, for an editor or another debugger.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, conflicts_with_all = ["files", "logs", "pcap"])]
+    pub(super) gdb: Option<Option<u16>>,
+    /// Debug, or write the core files of, only this node or role.
+    #[arg(long, value_name = "NODE", requires = "inspection")]
     pub(super) node: Option<String>,
-    /// Take the cores, files, logs and packets just before this time of the story, such as 4532.113 or 4s.
+    /// Debug the process with this id, or of the program with this name.
+    #[arg(long, value_name = "NAME|ID", requires = "gdb", conflicts_with_all = ["files", "logs", "pcap", "cores"])]
+    pub(super) process: Option<String>,
+    /// Start the debugger, or take the cores, files, logs and packets, just before this time of the story, such as 4532.113 or 4s.
     #[arg(long, value_name = "MS", requires = "export", value_parser = story_time)]
     pub(super) stop_at: Option<Duration>,
-    /// Take them just before the fault that has this number in the story.
+    /// Do so just before the fault that has this number in the story.
     #[arg(long, value_name = "N", requires = "export", conflicts_with = "stop_at")]
     pub(super) stop_before_fault: Option<usize>,
+    /// Do so just before the operation that the story calls `op N`.
+    #[arg(long, value_name = "N", requires = "export", conflicts_with_all = ["stop_at", "stop_before_fault"])]
+    pub(super) stop_before_operation: Option<usize>,
 }
 
 /// The arguments of a sweep.
@@ -209,7 +219,8 @@ impl Invocation {
     }
 }
 
-fn story_time(text: &str) -> Result<Duration, &'static str> {
+/// Parses a time of a story. A bare number is in milliseconds.
+pub fn story_time(text: &str) -> Result<Duration, &'static str> {
     let time = parse_duration(text).or_else(|| parse_duration(&format!("{text}ms")));
     time.ok_or("expected milliseconds as in the story, such as 4532.113, or a time such as 4s")
 }

@@ -5,13 +5,12 @@ use std::{process::ExitCode, time::Instant};
 use serde_json::json;
 
 use super::{
-    arguments::{Command, Invocation, Source, SweepArgs},
+    arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
     costs,
-    outcome::{Interruption, Outcome, with_flags},
+    outcome::{Interruption, Outcome, Printed, with_flags},
     progress::Progress,
     regressions::Regressions,
     rehearsal::diagnosis,
-    replay::Printed,
     simulation::Simulation,
     status_line::StatusLine,
     summary::Summary,
@@ -69,13 +68,21 @@ impl Simulation {
                 outcome = Outcome::Failed(error);
             }
         }
-        self.print(outcome, is_json)
+
+        let Outcome::Debugged { outcome, session } = outcome else {
+            return self.print(outcome, is_json);
+        };
+        let exit_code = self.print(*outcome, is_json);
+        match self.debug(*session) {
+            Ok(()) => exit_code,
+            Err(error) => self.print(Outcome::Failed(error), is_json),
+        }
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn prepare_and_execute(&self, invocation: Invocation) -> Result<Outcome, Box<Failure>> {
         self.validate()?;
-        invocation.replay().map_or(Ok(()), |args| self.validate_replay(args))?;
+        invocation.replay().map_or(Ok(()), |args| self.validate_replay(args, invocation.json))?;
 
         // Most reasons to refuse a shard's file need no rehearsal. A change to the project's files does, even if the shard is finished.
         if let Some(args) = invocation.sweep() {
@@ -98,9 +105,7 @@ impl Simulation {
 
         let mut prepared = match rehearsed {
             // The calls, the log or the core of a program that does not start show why.
-            Err(_)
-                if invocation.replay().is_some_and(|it| it.calls.is_some() || it.has_exports()) =>
-            {
+            Err(_) if invocation.replay().is_some_and(ReplayArgs::inspects_programs) => {
                 self.clone()
             }
             rehearsed => rehearsed?,
@@ -122,7 +127,7 @@ impl Simulation {
                 None => self.sweep_command(runner, args, invocation),
             },
             Command::Replay(args) => {
-                Ok(self.replay_command(runner, &self.load(runner, &args.source)?, args).into())
+                self.replay_command(runner, &self.load(runner, &args.source)?, args)
             }
             Command::Doctor => {
                 let summary = self.examine(runner)?;

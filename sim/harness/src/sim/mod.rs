@@ -7,6 +7,7 @@ mod cluster;
 mod costs;
 mod coverage;
 mod dating;
+mod debugging;
 #[cfg(feature = "fuzz")]
 mod fuzz;
 #[cfg(feature = "async")]
@@ -191,6 +192,17 @@ impl<N: Node> Sim<N> {
     #[doc(hidden)]
     pub fn capture_format(mut self, format: crate::platform::tcp::capture::CaptureFormat) -> Self {
         self.inner.capture_format = Some(format);
+        self
+    }
+
+    /// Sets the debugger of `replay --gdb`. `check` gets its port before any run, and `run` blocks until the session is over.
+    #[doc(hidden)]
+    pub fn debugger(
+        mut self,
+        check: fn(Option<u16>) -> Result<(), String>,
+        run: fn(crate::platform::debugger::DebugSession) -> Result<(), String>,
+    ) -> Self {
+        self.inner.debugger = Some(crate::platform::debugger::Debugger { check, run });
         self
     }
 

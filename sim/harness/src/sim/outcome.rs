@@ -4,7 +4,7 @@ use std::{ffi::OsString, iter::once, path::PathBuf, process::ExitCode, time::Dur
 
 use serde_json::{Value, json};
 
-use super::{junit, replay::Printed, simulation::Simulation, summary::Summary};
+use super::{debugging::PendingSession, junit, simulation::Simulation, summary::Summary};
 use crate::{
     explore::report,
     node::checks::CONFIGURATION,
@@ -14,6 +14,13 @@ use crate::{
     },
     verdict::failure::{Failure, quoted},
 };
+
+/// The output of a command: text for people, and JSON for programs.
+pub(super) struct Printed {
+    pub(super) text: String,
+    pub(super) json: Value,
+    pub(super) passed: bool,
+}
 
 pub(super) enum Outcome {
     Printed(Printed),
@@ -25,6 +32,11 @@ pub(super) enum Outcome {
         outcome: Box<Outcome>,
         ran: u64,
         planned: u64,
+    },
+    /// The outcome of a replay, after which the debugger starts.
+    Debugged {
+        outcome: Box<Outcome>,
+        session: Box<PendingSession>,
     },
 }
 
@@ -99,6 +111,13 @@ impl Rendered {
 }
 
 impl Outcome {
+    pub(super) fn followed_by(self, session: Option<PendingSession>) -> Self {
+        match session {
+            Some(session) => Self::Debugged { outcome: Box::new(self), session: Box::new(session) },
+            None => self,
+        }
+    }
+
     pub(super) fn junit(&self, name: &str, duration: Duration) -> String {
         match self {
             Self::Printed(printed) => junit::report(name, Ok(&printed.text), duration),
@@ -106,7 +125,9 @@ impl Outcome {
             Self::Interrupted(interruption) => {
                 junit::interrupted(name, &interruption.text(), duration)
             }
-            Self::OutOfTime { outcome, .. } => outcome.junit(name, duration),
+            Self::OutOfTime { outcome, .. } | Self::Debugged { outcome, .. } => {
+                outcome.junit(name, duration)
+            }
         }
     }
 }
@@ -157,6 +178,7 @@ impl Simulation {
                 json: interruption.json(),
                 exit_code: interruption.signal.exit_code(),
             }),
+            Outcome::Debugged { outcome, .. } => self.render(*outcome),
             Outcome::OutOfTime { outcome, ran, planned } => {
                 let line =
                     format!("{ran} of {} ran within the time budget", count(planned, "seed"));

@@ -6,9 +6,14 @@ use std::{
     sync::Arc,
 };
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{arguments::ReplayArgs, simulation::Simulation};
+use super::{
+    arguments::ReplayArgs,
+    debugging::PendingSession,
+    outcome::{Outcome, Printed},
+    simulation::Simulation,
+};
 use crate::{
     events::log::StoryEvent,
     input::scenario::Setup as _,
@@ -23,20 +28,16 @@ use crate::{
     },
     run::Verdict,
     runner::Runner,
-    story::{self, timeline},
+    story::{
+        self,
+        timeline::{self, Moment},
+    },
     util::text::{self, count, ms},
     verdict::{
         drift,
         failure::{self, Failure, invalid},
     },
 };
-
-/// The output of a command: text for people, and JSON for programs.
-pub(super) struct Printed {
-    pub(super) text: String,
-    pub(super) json: Value,
-    pub(super) passed: bool,
-}
 
 impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -45,13 +46,13 @@ impl Simulation {
         runner: &Runner,
         plan: &Plan,
         args: &ReplayArgs,
-    ) -> Result<Printed, Box<Failure>> {
+    ) -> Result<Outcome, Box<Failure>> {
         let topology = plan.cluster.layout().topology;
         let resolve = |name: &Option<String>| {
             name.as_ref().map(|name| topology.resolve(name)).transpose().map_err(invalid)
         };
         let traced = resolve(&args.calls)?;
-        let core_nodes = resolve(&args.node)?;
+        let nodes = resolve(&args.node)?;
 
         let verdict = runner.run_repeatably(plan)?;
         let log = verdict.text.as_deref().unwrap_or_default();
@@ -71,12 +72,15 @@ impl Simulation {
             json["differences"] = json!(differences);
         }
 
+        let stop = stop_moment(args, plan, &verdict)?;
+        let session =
+            args.gdb.map(|_| PendingSession::new(args, plan, &verdict, nodes.clone(), stop));
         if args.has_exports() {
-            let stop_us = stop_time(args, plan, &verdict)?;
+            let stop_us = stop.map(|moment| moment.at_us);
             let exports = Exports {
                 files: args.files.clone(),
                 cores: args.cores.clone(),
-                core_nodes,
+                nodes,
                 stop_us,
                 ..Exports::default()
             };
@@ -94,7 +98,7 @@ impl Simulation {
             if !text.is_empty() {
                 text::print(text.trim_end()).map_err(invalid)?;
             }
-            return Err(invalid(&mistake.what));
+            return Ok(Outcome::Failed(invalid(&mistake.what)).followed_by(session));
         }
         if let Some(path) = &args.html {
             failure::write(path, &timeline::html::<Adapter>(plan, &verdict))?;
@@ -102,11 +106,17 @@ impl Simulation {
         if let Some(path) = &args.log {
             failure::write(path, log)?;
         }
-        Ok(Printed { text: text.trim_end().into(), json, passed: verdict.violation.is_none() })
+        let printed =
+            Printed { text: text.trim_end().into(), json, passed: verdict.violation.is_none() };
+        Ok(Outcome::Printed(printed).followed_by(session))
     }
 
     /// Checks the flags of a replay, before any run.
-    pub(super) fn validate_replay(&self, args: &ReplayArgs) -> Result<(), Box<Failure>> {
+    pub(super) fn validate_replay(
+        &self,
+        args: &ReplayArgs,
+        is_json: bool,
+    ) -> Result<(), Box<Failure>> {
         let ReplayArgs { source, html, log, files, logs, pcap, cores, .. } = args;
 
         let resolve =
@@ -137,6 +147,9 @@ impl Simulation {
             }
         }
 
+        if let Some(port) = args.gdb {
+            self.validate_debugger(port, is_json)?;
+        }
         self.policy().validate_replay(args)?;
         if pcap.is_some() && (self.capture_format.is_none() || self.checks.has_hooks) {
             return Err(invalid("--pcap needs a cluster of programs, without hooks"));
@@ -198,8 +211,13 @@ impl Simulation {
 }
 
 impl ReplayArgs {
-    pub(super) fn has_exports(&self) -> bool {
+    fn has_exports(&self) -> bool {
         [&self.files, &self.logs, &self.pcap, &self.cores].into_iter().any(Option::is_some)
+    }
+
+    /// Returns whether it has a result even if a program cannot start.
+    pub(super) fn inspects_programs(&self) -> bool {
+        self.calls.is_some() || self.gdb.is_some() || self.has_exports()
     }
 }
 
@@ -208,23 +226,31 @@ pub(super) fn create_directory(path: &Path) -> Result<(), Box<Failure>> {
         .map_err(|error| invalid(format!("failed to create {}: {error}", path.display())))
 }
 
-/// Returns the time before which the exports are taken, unless that is the end of the run.
+/// Returns the moment before which the exports are taken or the debugger starts, if the user has chosen one.
 #[cfg_attr(feature = "lazy-engine", inline)]
-fn stop_time(
+fn stop_moment(
     args: &ReplayArgs,
     plan: &Plan,
     verdict: &Verdict<Adapter>,
-) -> Result<Option<u64>, Box<Failure>> {
+) -> Result<Option<Moment>, Box<Failure>> {
     if let Some(number) = args.stop_before_fault {
-        let times = timeline::times_before_faults::<Adapter>(plan, verdict);
-        let time = number.checked_sub(1).and_then(|index| times.get(index));
+        let faults = timeline::moments_of_faults::<Adapter>(plan, verdict);
+        let fault = number.checked_sub(1).and_then(|index| faults.get(index));
         let missing = || {
             invalid(format!(
                 "there is no fault {number}; the story has {}, from 1",
-                count(times.len(), "fault")
+                count(faults.len(), "fault")
             ))
         };
-        return time.copied().map(Some).ok_or_else(missing);
+        return fault.copied().map(Some).ok_or_else(missing);
+    }
+
+    if let Some(number) = args.stop_before_operation {
+        let operation = verdict.history.get(number).ok_or_else(|| {
+            let operations = count(verdict.history.len(), "operation");
+            invalid(format!("there is no op {number}; the run has {operations}, from 0"))
+        })?;
+        return Ok(Some(Moment { at_us: operation.invoked_us, node: Some(operation.node) }));
     }
 
     match args.stop_at.map(micros) {
@@ -232,7 +258,7 @@ fn stop_time(
             "--stop-at is too late: the run ends at {} ms",
             ms(verdict.simulated_us)
         ))),
-        at => Ok(at),
+        at => Ok(at.map(|at_us| Moment { at_us, node: None })),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
         context::NoMessage,
         role::{Purpose, RoleOptions},
     },
-    platform::tcp::capture::CaptureFormat,
+    platform::{debugger::Debugger, tcp::capture::CaptureFormat},
     verdict::failure::Output,
 };
 
@@ -30,6 +30,7 @@ pub(super) struct Simulation {
     /// The file for the page of a sweep, if it gets one.
     pub(super) sweep_page: Option<PathBuf>,
     pub(super) capture_format: Option<CaptureFormat>,
+    pub(super) debugger: Option<Debugger>,
     pub(super) seeds: u64,
     pub(super) aimed_runs: Option<u32>,
     /// The names of the `sometimes` assertions that must be evaluated.
@@ -64,6 +65,7 @@ impl Simulation {
             output: Output::of_current_test(),
             sweep_page: None,
             capture_format: None,
+            debugger: None,
             seeds: 200,
             aimed_runs: None,
             reached: Vec::new(),

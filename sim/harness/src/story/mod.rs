@@ -47,11 +47,7 @@ pub fn story<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> String {
-    let origin = match scenario.network.schedule {
-        Some(_) => "scenario".into(),
-        None => format!("seed {}", scenario.seed),
-    };
-    format_story(&origin, scenario, verdict, width)
+    format_story(&origin::<S>(None, scenario), scenario, verdict, width)
 }
 
 /// Like [`story`], but the header names the scenario's file instead of a seed.
@@ -61,7 +57,35 @@ pub fn story_of_file<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> String {
-    format_story(&format!("scenario {}", file.display()), scenario, verdict, width)
+    format_story(&origin::<S>(Some(file), scenario), scenario, verdict, width)
+}
+
+/// Returns the lines that the story of a run of programs shows, unwrapped, each with its time in microseconds.
+pub(crate) fn timed_lines<S: HasNarrator>(
+    file: Option<&Path>,
+    scenario: &ScenarioOf<S>,
+    verdict: &Verdict<S>,
+    width: usize,
+) -> Vec<(u64, String)> {
+    let story = timeline::program_story(&origin::<S>(file, scenario), scenario, verdict, width);
+    let line_of = |row: timeline::Row| (row.at_us, row.text.replace(TIED, " "));
+    let mut lines = Vec::from_iter(story.rows.into_iter().map(line_of));
+
+    if let Some(violation) = &verdict.violation {
+        let what = violation.what.lines().next().unwrap_or_default().replace(TIED, " ");
+        let at_us = lines.last().map_or(0, |(at_us, _)| *at_us).max(verdict.simulated_us);
+        lines.push((at_us, format!("FAILED {}: {}", violation.property, one_line(&what))));
+    }
+    lines
+}
+
+/// Names the source of a run, for the header.
+fn origin<S: HasNarrator>(file: Option<&Path>, scenario: &ScenarioOf<S>) -> String {
+    match (file, &scenario.network.schedule) {
+        (Some(file), _) => format!("scenario {}", file.display()),
+        (None, Some(_)) => "scenario".into(),
+        (None, None) => format!("seed {}", scenario.seed),
+    }
 }
 
 fn format_story<S: HasNarrator>(
@@ -71,7 +95,7 @@ fn format_story<S: HasNarrator>(
     width: usize,
 ) -> String {
     if scenario.cluster.story_style() == StoryStyle::Causes {
-        return timeline::program_story(origin, scenario, verdict, width);
+        return timeline::program_story(origin, scenario, verdict, width).text;
     }
 
     let mut narrator = S::Narrator::new(verdict);

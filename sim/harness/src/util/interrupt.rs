@@ -18,6 +18,8 @@ const EXIT_CODE_BASE: u8 = 128;
 static RECEIVED: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 /// Whether the next signal ends the process.
 static IS_FATAL: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+/// Whether a debugger's session handles the signals.
+static IS_YIELDED: AtomicBool = AtomicBool::new(false);
 
 /// A signal that interrupts a command. It is displayed by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +74,26 @@ pub fn catch_signals() -> SignalGuard {
     SignalGuard
 }
 
+/// While it exists, the handlers of [`catch_signals`] ignore both signals.
+#[must_use = "signals interrupt the command again once it is dropped"]
+pub struct DebuggerGuard {
+    was_fatal: bool,
+}
+
+impl Drop for DebuggerGuard {
+    fn drop(&mut self) {
+        RECEIVED.store(0, Ordering::SeqCst);
+        IS_FATAL.store(self.was_fatal, Ordering::SeqCst);
+        IS_YIELDED.store(false, Ordering::SeqCst);
+    }
+}
+
+/// Leaves the signals to a debugger's session, whose user sends SIGINT any number of times. It installs no handler.
+pub fn yield_to_debugger() -> DebuggerGuard {
+    IS_YIELDED.store(true, Ordering::SeqCst);
+    DebuggerGuard { was_fatal: IS_FATAL.swap(false, Ordering::SeqCst) }
+}
+
 /// Returns the signal that has interrupted the command, if any.
 pub fn received() -> Option<Signal> {
     let number = RECEIVED.load(Ordering::SeqCst);
@@ -93,7 +115,7 @@ fn install_handlers() -> std::io::Result<()> {
 
     let mut arrivals = Signals::new(SIGNALS.map(|signal| i32::from(signal.number)))?;
     std::thread::Builder::new().spawn(move || {
-        for _ in arrivals.forever() {
+        for _ in arrivals.forever().filter(|_| !IS_YIELDED.load(Ordering::SeqCst)) {
             std::thread::sleep(DUPLICATE_WINDOW);
             if !IS_FATAL.swap(true, Ordering::SeqCst) {
                 super::text::print_stderr(

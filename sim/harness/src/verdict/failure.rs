@@ -370,11 +370,7 @@ impl Output {
 /// Formats the story of a run, whose scenario may come from a file.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
-    let width = match scenario.cluster.checks.run_settings().story_style {
-        StoryStyle::Events => text::width(),
-        // Its lines are long, and a file or a pipe has no edge.
-        StoryStyle::Causes => text::width_or(timeline::STORY_WIDTH),
-    };
+    let width = story_width(scenario);
     let mut story = match file {
         Some(file) => story_of_file(file, scenario, verdict, width),
         None => story(scenario, verdict, width),
@@ -386,6 +382,14 @@ pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option
         story += &text::wrapped(&remark, width, 2);
     }
     story
+}
+
+pub(crate) fn story_width(scenario: &Plan) -> usize {
+    match scenario.cluster.checks.run_settings().story_style {
+        StoryStyle::Events => text::width(),
+        // Its lines are long, and a file or a pipe has no edge.
+        StoryStyle::Causes => text::width_or(timeline::STORY_WIDTH),
+    }
 }
 
 /// Quotes a word for the shell, if it needs that.

@@ -12,6 +12,7 @@ use harness::{
 };
 
 use super::{
+    debugger::Debugger,
     flaky::{Flaky, Policy},
     machine::{Machine, delay, duration},
 };
@@ -223,6 +224,8 @@ pub(super) struct Exec {
     /// see a new directory below the current one, unless it is hidden, such as `.cores`.
     #[arg(long, value_name = "DIR")]
     pub(super) cores: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) debugger: Debugger,
     /// Also print what is not checked each time that it occurs, and the hash of each run and printed call.
     #[arg(long, short)]
     pub(super) verbose: bool,

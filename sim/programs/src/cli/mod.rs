@@ -2,6 +2,7 @@
 
 mod arguments;
 mod check;
+mod debugger;
 mod demo;
 mod dispatch;
 mod exec;

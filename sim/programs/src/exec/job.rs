@@ -18,6 +18,7 @@ use harness::{
 
 use super::{
     attempts::Attempts,
+    debugging::RecordedRun,
     outcome::{Ending, Output},
     project::Project,
     runner::interface::Variable,
@@ -70,6 +71,8 @@ pub(crate) struct Observation {
     pub(crate) describes_threads: bool,
     /// Where its core files go, if it writes any.
     pub(crate) core_directory: Option<PathBuf>,
+    /// Whether it is recorded for a debugger. Its story has its stalls only if it is traced.
+    pub(crate) is_recorded: bool,
     /// Another thread sets this to stop the run.
     pub(crate) is_cancelled: Arc<AtomicBool>,
 }
@@ -89,6 +92,7 @@ pub(crate) struct Run {
     pub(crate) notes: VecDeque<OrderNote>,
     /// The lines that describe its threads.
     pub(crate) threads: Vec<String>,
+    pub(crate) recorded: Option<RecordedRun>,
 }
 
 /// The start of a command that differs from its job's.
@@ -128,6 +132,7 @@ pub(crate) struct Execution<'a> {
     not_checked: Vec<String>,
     stalls: Vec<Stall>,
     notes: VecDeque<OrderNote>,
+    recorded: Option<RecordedRun>,
     hash: u64,
     /// Its work so far, in system calls.
     pub(crate) cost: u64,
@@ -222,12 +227,14 @@ impl Job {
         launch.cores = schedule.cores();
         launch.traces_lines = schedule.traces_lines;
         launch.core_prefix = observation.core_prefix(schedule.seed);
+        launch.is_recorded = observation.is_recorded;
         self.add_files(&mut launch);
         variation.apply(&mut launch);
 
         let supervisor =
             Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())
                 .map_err(|violation| violation.what)?;
+        let recording = supervisor.recording().filter(|_| launch.is_recorded);
         Ok(Execution {
             job: self,
             schedule,
@@ -241,6 +248,7 @@ impl Job {
             not_checked: Vec::new(),
             stalls: Vec::new(),
             notes: VecDeque::new(),
+            recorded: recording.map(RecordedRun::new),
             hash: 0,
             cost: 0,
         })
@@ -313,6 +321,9 @@ impl Execution<'_> {
             return Err("the attempt was abandoned".into());
         }
 
+        if let Some(recorded) = &mut self.recorded {
+            recorded.add_step(&step);
+        }
         self.hash = step.digest.unwrap_or(self.hash);
         self.cost += step.cost;
         self.not_checked.append(&mut step.gaps);
@@ -377,6 +388,13 @@ impl Execution<'_> {
             hash: self.hash,
         };
         let has_traced_lines = self.supervisor.has_traced_lines();
-        Run { output, stalls: self.stalls, has_traced_lines, notes: self.notes, threads }
+        Run {
+            output,
+            stalls: self.stalls,
+            has_traced_lines,
+            notes: self.notes,
+            threads,
+            recorded: self.recorded,
+        }
     }
 }

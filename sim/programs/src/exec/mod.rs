@@ -15,6 +15,7 @@
 
 mod attempts;
 mod command;
+pub(crate) mod debugging;
 pub(crate) mod input;
 pub(crate) mod job;
 mod outcome;

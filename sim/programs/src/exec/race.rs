@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use harness::low_level::text::count;
 
 use super::{
+    debugging::RecordedRun,
     input::RecordedInput,
     job::{Observation, Run},
     outcome::Output,
@@ -56,6 +57,12 @@ impl Failure {
             Observation { traces: true, describes_threads: true, ..Observation::default() };
         let explained = self.repeat(&schedule, &observation, input)?;
         Some(Race { schedule, is_done: shrunk.is_done, lines: describe(explained) })
+    }
+
+    /// Records the run of a schedule for a debugger. Returns `None` if it does not have this failure.
+    pub(crate) fn record(&self, schedule: &Schedule, input: &RecordedInput) -> Option<RecordedRun> {
+        let observation = Observation { traces: true, is_recorded: true, ..Observation::default() };
+        self.repeat(schedule, &observation, input)?.recorded
     }
 
     /// Returns a schedule that has this failure without a stall and without a tracer, which shifts the order of threads.

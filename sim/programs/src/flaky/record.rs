@@ -3,7 +3,11 @@
 use std::{ops::Range, time::Duration};
 
 use super::report::Period;
-use crate::{exec::Ending, supervision::stall::Stall, text::masked};
+use crate::{
+    exec::{Ending, debugging::RecordedRun},
+    supervision::stall::Stall,
+    text::masked,
+};
 
 /// The name under which a run has the failures of its program that belong to no test. A program without single tests has only this.
 pub(super) const WHOLE: &str = "(outside any test)";
@@ -95,6 +99,7 @@ pub(super) struct Record {
     /// In an explained run: the lines that describe its stalls and its threads, and the timeline of the explained test.
     pub(super) details: Vec<String>,
     pub(super) timeline: Vec<Period>,
+    pub(super) recorded: Option<RecordedRun>,
 }
 
 impl Record {

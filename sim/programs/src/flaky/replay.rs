@@ -10,12 +10,18 @@ use super::{
     subject::prepare,
     watcher::{Abandoned, Watcher},
 };
-use crate::{exec::runner::Remarks, text::excerpt};
+use crate::{
+    exec::{debugging::RecordedRun, runner::Remarks, suite::Suite},
+    text::excerpt,
+};
 
 pub(crate) struct Replay {
     /// The test's name in a report.
     pub(crate) name: String,
     pub(crate) result: Replayed,
+    pub(crate) recorded: Option<RecordedRun>,
+    /// It may hold the executables, which a debugger needs.
+    _suite: Suite,
 }
 
 pub(crate) enum Replayed {
@@ -27,9 +33,13 @@ pub(crate) enum Replayed {
     Interrupted,
 }
 
-pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String> {
+pub(crate) fn replay(
+    path: &Path,
+    is_recorded: bool,
+    remarks: Remarks<'_>,
+) -> Result<Replay, String> {
     let saved = Saved::read(path)?;
-    let (_suite, subjects) = prepare(&saved.target, path.parent(), remarks)
+    let (suite, subjects) = prepare(&saved.target, path.parent(), remarks)
         .map_err(|error| format!("{error}; a replay must start in the directory of its search"))?;
     let subject = subjects
         .iter()
@@ -43,13 +53,22 @@ pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String
 
     let name = subject.full_name(&saved.test);
     let meter = Meter::default();
-    let watcher = Watcher { explained: Some(&saved.test), ..Watcher::new(subject, &meter) };
-    let record = match watcher.run(&saved.plan) {
+    let watcher =
+        Watcher { explained: Some(&saved.test), is_recorded, ..Watcher::new(subject, &meter) };
+    let mut record = match watcher.run(&saved.plan) {
         Ok(record) => record,
-        Err(Abandoned::Cancelled) => return Ok(Replay { name, result: Replayed::Interrupted }),
+        Err(Abandoned::Cancelled) => {
+            return Ok(Replay {
+                name,
+                result: Replayed::Interrupted,
+                recorded: None,
+                _suite: suite,
+            });
+        }
         Err(Abandoned::Error(error)) => return Err(error),
     };
 
+    let recorded = record.recorded.take();
     let result = match record.test(&saved.test).and_then(|test| test.outcome.clone()) {
         Some(Outcome::Passed) => Replayed::Passes,
         Some(Outcome::Failed(failure)) => {
@@ -72,5 +91,5 @@ pub(crate) fn replay(path: &Path, remarks: Remarks<'_>) -> Result<Replay, String
             ));
         }
     };
-    Ok(Replay { name, result })
+    Ok(Replay { name, result, recorded, _suite: suite })
 }

@@ -171,6 +171,7 @@ impl<'a> Run<'a> {
             cost,
             hash: run.output.hash,
             is_branch: self.is_branch,
+            recorded: run.recorded.take(),
             details: describe(run),
             timeline: self.timeline,
         })

@@ -27,6 +27,8 @@ pub(super) struct Watcher<'a> {
     pub(super) origin: Option<&'a Origin>,
     /// Whether the run ends with its last test, if all have passed. It then has no result outside its tests.
     pub(super) skips_teardown: bool,
+    /// Whether the run is recorded for a debugger.
+    pub(super) is_recorded: bool,
 }
 
 pub(super) enum Abandoned {
@@ -46,6 +48,7 @@ impl<'a> Watcher<'a> {
             explained: None,
             origin: None,
             skips_teardown: false,
+            is_recorded: false,
         }
     }
 
@@ -91,6 +94,7 @@ impl<'a> Watcher<'a> {
         let observation = Observation {
             traces: is_explained,
             describes_threads: is_explained,
+            is_recorded: self.is_recorded,
             ..Observation::default()
         };
 

@@ -353,6 +353,8 @@ impl<S: Spec> Guest for Instance<S> {
         launch.wait_loops = machine.wait_loops();
         launch.prefix_cache = machine.prefix_cache();
         launch.core_prefix = machine.exports().and_then(|it| it.core_prefix(machine.id(), &name));
+        let recording_exports = machine.exports().filter(|exports| exports.records(machine.id()));
+        launch.is_recorded = recording_exports.is_some();
         launch.cpu_account = machine.cpu_account();
         if let Some(account) = &launch.cpu_account {
             for shim in recipe.shims() {
@@ -364,6 +366,9 @@ impl<S: Spec> Guest for Instance<S> {
         }
         let supervisor =
             Supervisor::start(&launch, machine.volume().clone(), machine.network().clone())?;
+        if let Some((exports, recording)) = recording_exports.zip(supervisor.recording()) {
+            exports.add_recording(machine.id(), Box::new(recording));
+        }
 
         let (driver, tool) = match &role.entrance {
             Entrance::None => (None, None),

@@ -310,6 +310,7 @@ impl Recipe {
             host_cache: None,
             cpu_account: None,
             core_prefix: None,
+            is_recorded: false,
             lookups: None,
             wait_loops: WaitLoops::default(),
             read_only: self.code().map(|path| self.aliases.shown(path)).collect(),

@@ -9,6 +9,7 @@ use harness::{
 
 use crate::supervision::{
     Capture, CoreFile, Launch, ProcessArguments, Step,
+    debugging::DebugRequest,
     stall::{AwaitedSites, Delay, Stalling},
     watch::{Span, Usage},
 };
@@ -18,11 +19,26 @@ const REASON: &str = "programs run only in a test that is built for x86_64-unkno
 /// Why this platform cannot run programs, if it cannot.
 pub(crate) const UNSUPPORTED: Option<&str> = Some(REASON);
 
+#[derive(Clone)]
+pub(crate) enum Recording {}
+
+pub(crate) fn check_debugger(_: Option<u16>) -> Result<(), String> {
+    Err(REASON.into())
+}
+
+pub(crate) fn debug(_: Vec<(String, Vec<Recording>)>, _: &DebugRequest) -> Result<(), String> {
+    Err(REASON.into())
+}
+
 pub(crate) enum Supervisor {}
 
 impl Supervisor {
     pub(crate) fn start(_: &Launch, _: Volume, _: Network) -> Result<Self, Violation> {
         Err(Violation::new(CONFIGURATION, REASON))
+    }
+
+    pub(crate) fn recording(&self) -> Option<Recording> {
+        match *self {}
     }
 
     pub(crate) fn run(&mut self, _: Duration, _: Duration, _: bool) -> Step {

@@ -10,13 +10,18 @@
 mod abi;
 mod boot;
 mod code;
+mod debugger;
 mod kernel;
 mod platform;
 mod supervisor;
 mod syscalls;
 mod trace;
 
-pub(crate) use self::supervisor::Supervisor;
+pub(crate) use self::{
+    debugger::{check_debugger, debug},
+    platform::recording::Recording,
+    supervisor::Supervisor,
+};
 
 /// Why this platform cannot run programs, if it cannot.
 pub(crate) const UNSUPPORTED: Option<&str> = None;

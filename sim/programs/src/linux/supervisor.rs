@@ -23,7 +23,7 @@ use super::{
             wait_loops::KnownLoops,
         },
     },
-    platform::{Binding, Tracee},
+    platform::{Binding, Tracee, recording::Recording},
     syscalls::dispatch::TABLE,
 };
 use crate::supervision::{
@@ -60,6 +60,9 @@ impl Supervisor {
         kernel.recorder.set_mode(&launch.mode);
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
         kernel.recorder.core_prefix.clone_from(&launch.core_prefix);
+        if launch.is_recorded {
+            kernel.recorder.begin_stamps();
+        }
         if launch.container.is_some() {
             // On a full disk the program sees what it has left of them.
             let _ = install_network_files(&mut kernel);
@@ -159,6 +162,7 @@ impl Supervisor {
             } else {
                 kernel.resume();
             }
+            kernel.recorder.stamp(kernel.clock.now());
             if kernel.clock.now() > turn_start {
                 kernel.note_span(thread, turn_start..kernel.clock.now(), false);
             }
@@ -296,6 +300,11 @@ impl Supervisor {
     /// Writes `PREFIX.PID.core` for each running process, in a directory that must exist. The run can go on unchanged.
     pub(crate) fn write_cores(&mut self, prefix: &Path) -> Vec<Result<CoreFile, String>> {
         self.kernel.write_cores(prefix)
+    }
+
+    /// Returns the recording of this start, if it has one. That goes on growing.
+    pub(crate) fn recording(&self) -> Option<Recording> {
+        self.kernel.session.recording()
     }
 
     /// Returns the TCP ports on which the program listens.

@@ -1,5 +1,6 @@
 //! The builder of a role whose nodes run a program.
 
+mod debugger;
 mod image;
 mod pcap;
 mod roles;
@@ -29,6 +30,7 @@ use crate::{
     launch::{
         program_log::OVERLAP_BYTES,
         recipe::{Contents, Readiness, Recipe},
+        target::check_debugger,
     },
 };
 
@@ -42,6 +44,7 @@ pub type ProgramNode<S = ()> = Hosted<Instance<S>>;
 pub fn cluster() -> Sim<Roles> {
     Sim::cluster()
         .capture_format(pcap::encode)
+        .debugger(check_debugger, debugger::run)
         .seeds(20)
         .aimed_runs(1)
         .clients(3)

@@ -1,5 +1,6 @@
 //! What a node and the supervisor of its processes exchange.
 
+pub(crate) mod debugging;
 mod fields;
 pub(crate) mod names;
 pub(crate) mod resources;
@@ -19,6 +20,7 @@ use harness::{
 use serde::{Deserialize, Serialize};
 
 use self::{
+    debugging::Stamp,
     names::{NameTable, SharedVolumes},
     resources::Resources,
     stall::{OrderNote, Stall},
@@ -120,6 +122,8 @@ pub(crate) struct Launch {
     pub(crate) cpu_account: Option<CpuAccount>,
     /// With this, a signal that dumps core writes `PREFIX.PID.core`, and the prefix cache is not used.
     pub(crate) core_prefix: Option<PathBuf>,
+    /// Whether it is recorded for a debugger. The prefix cache is then not used.
+    pub(crate) is_recorded: bool,
     /// The paths of the host that it cannot change, even in a temporary directory.
     pub(crate) read_only: Vec<String>,
     pub(crate) accepts_assertions: bool,
@@ -203,6 +207,8 @@ pub(crate) struct Step {
     pub(crate) cost: u64,
     /// If it is traced, the descriptions of its stalls.
     pub(crate) order_notes: Vec<OrderNote>,
+    /// If it is recorded, the times of its events and those notes.
+    pub(crate) stamps: Vec<Stamp>,
     /// What it has been refused, or has done that the simulation does not control.
     pub(crate) gaps: Vec<String>,
     /// The lines that it has written to [`SDK_FILE`].

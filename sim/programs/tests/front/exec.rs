@@ -118,6 +118,10 @@ fn sweep_prints_the_command_that_repeats_a_failure() {
     let sweep = directory.run("exec --seeds 100 --timeout 5s -- sh test").exits_with(3);
     let (_, command) = sweep.stderr.split_once("repeat it with: orrery-sim ").unwrap();
     directory.run(command.trim()).exits_with(3);
+
+    let flags = command.strip_prefix("exec ").unwrap();
+    let hint = format!("debug it with: orrery-sim exec --gdb {flags}");
+    assert!(sweep.stderr.contains(&hint), "{}", sweep.stderr);
 }
 
 #[test]

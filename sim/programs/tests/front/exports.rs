@@ -90,11 +90,48 @@ fn mistake_in_a_flag_is_reported() {
         ("--cores new --node db --stop-at 1105", "there is no core file"),
         ("--logs new --stop-before-fault 2", "the story has 1 fault"),
         ("--logs new --stop-at 1h", "the run ends at"),
+        ("--logs new --stop-before-operation 9999", "there is no op 9999"),
         ("--stop-at 5", "--cores"),
+        ("--stop-before-operation 0", "--gdb"),
+        ("--logs new --node db", "--gdb"),
+        ("--process db", "--gdb"),
+        ("--logs new --process db", "cannot be used with"),
+        ("--gdb --json", "cannot be used with"),
+        ("--gdb --logs new", "cannot be used with"),
+        ("--gdb --cores new", "cannot be used with"),
+        ("--gdb --stop-at 5 --stop-before-operation 0", "cannot be used with"),
+        ("--gdb=65536", "invalid value"),
+        ("--gdb=0 --node dc", "the hosts are db, web"),
+        ("--gdb=0 --stop-at 1h", "the run ends at"),
+        ("--gdb=0 --stop-before-fault 2", "the story has 1 fault"),
     ] {
         directory.run(&format!("{REPLAY} {flags}")).assert_error(error);
     }
     directory.run("run test.toml --html test.toml").assert_error("ends in .html");
+}
+
+#[test]
+fn stop_before_an_operation_precedes_its_write() {
+    let Some(directory) = store(&[]) else { return };
+    directory.run(&format!("{REPLAY} --files out --stop-before-operation 0")).exits_with(1);
+    assert!(!directory.path("out/db/b").exists());
+}
+
+#[test]
+fn mistake_in_a_flag_of_a_command_debugger_is_reported() {
+    let directory = Directory::new();
+    for (arguments, error) in [
+        ("exec --stop-at 5 -- true", "--gdb"),
+        ("exec --process true -- true", "--gdb"),
+        ("exec --gdb=port -- true", "invalid value"),
+        ("exec --gdb --stop-at soon -- true", "expected milliseconds"),
+        ("flaky --gdb", "--gdb needs --replay"),
+        ("flaky --gdb -- true", "--gdb needs --replay"),
+        ("flaky --replay saved.toml --stop-at 5", "--gdb"),
+        ("flaky --replay saved.toml --gdb --json", "cannot be used with"),
+    ] {
+        directory.run(arguments).assert_error(error);
+    }
 }
 
 #[test]

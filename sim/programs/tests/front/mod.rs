@@ -18,6 +18,7 @@ mod examples;
 mod exec;
 mod exports;
 mod flaky;
+mod gdb;
 mod history;
 mod history_formats;
 mod images;

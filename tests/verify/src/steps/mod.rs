@@ -301,6 +301,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
             .part_of(&["unmodified"]),
         ignored("stacks", "servers", "stacks::").reading(paths(PAGES)),
         ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
+        ignored("gdb", "programs", "gdb::").reading(paths(["sim/programs/examples"])),
         ignored("cpython", "programs", "cpython::"),
         ignored("suites", "programs", "suites::"),
         ignored("flaky-samples", "programs", "::sample_of_ --skip sample_of_cargo_"),

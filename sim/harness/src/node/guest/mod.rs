@@ -27,6 +27,7 @@ pub use crate::{
         volume::Volume,
     },
     platform::{
+        debugger::DebugSession,
         exports::Exports,
         fs::path::ROOT,
         prefix_cache::PrefixCache,

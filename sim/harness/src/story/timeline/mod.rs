@@ -16,9 +16,10 @@ mod silences;
 
 use serde_json::{Value, json};
 
+pub(super) use self::program_story::Row;
 use self::{
     item::{Item, Kind, Relevance, Source},
-    program_story::Layout,
+    program_story::{Layout, Story},
 };
 use super::{
     narrator::{HasNarrator, Narrator as _},
@@ -101,7 +102,7 @@ pub(super) fn program_story<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
     width: usize,
-) -> String {
+) -> Story {
     let names = scenario.cluster.node_names();
     let mut items = builder::program_items(verdict, &scenario.cluster);
     let weights = causes::weigh(&items);
@@ -116,15 +117,28 @@ pub(super) fn program_story<S: HasNarrator>(
     layout.story(&header, &items, &weights, verdict.violation.as_ref())
 }
 
-/// For each fault of a story of programs, returns the time at which a run must stop to precede it, in microseconds.
-pub(crate) fn times_before_faults<S: HasNarrator>(
+/// A place in a story.
+#[derive(Clone, Copy)]
+pub(crate) struct Moment {
+    /// The time at which a run must stop to precede it, in microseconds.
+    pub(crate) at_us: u64,
+    /// The node on which something happens there, or the first of several.
+    pub(crate) node: Option<u32>,
+}
+
+/// Returns the moment of each fault of a story of programs.
+pub(crate) fn moments_of_faults<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
-) -> Vec<u64> {
+) -> Vec<Moment> {
     let faults = builder::program_items(verdict, &scenario.cluster)
         .into_iter()
         .filter(|item| item.kind == Kind::Fault);
-    faults.map(|fault| fault.start.at + u64::from(fault.source == Source::CrashPoint)).collect()
+    let moment_of = |fault: Item| Moment {
+        at_us: fault.start.at + u64::from(fault.source == Source::CrashPoint),
+        node: fault.actor().and_then(|lane| lane.strip_prefix('n')?.parse().ok()),
+    };
+    faults.map(moment_of).collect()
 }
 
 /// Returns the page that draws `run`.

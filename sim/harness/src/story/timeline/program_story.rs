@@ -27,6 +27,19 @@ const MIN_TEXT_CHARS: usize = 96;
 /// The space that a line break between two words may waste.
 const WRAP_MARGIN: usize = 24;
 
+pub(crate) struct Story {
+    pub(crate) text: String,
+    pub(crate) rows: Vec<Row>,
+}
+
+/// A line of a story that has a time.
+pub(crate) struct Row {
+    pub(crate) at_us: u64,
+    /// Its label, and its description.
+    pub(crate) text: String,
+    is_marked: bool,
+}
+
 /// The settings of a story.
 pub(super) struct Layout {
     pub(super) width: usize,
@@ -41,7 +54,7 @@ impl Layout {
         items: &[Item],
         weights: &[i32],
         violation: Option<&Violation>,
-    ) -> String {
+    ) -> Story {
         let mut entries = entries(items, weights, !self.is_full);
         let header = wrapped(header, self.width, 2);
         let verdict =
@@ -50,8 +63,13 @@ impl Layout {
         let total = entries.len();
         let faults = entries.iter().filter(|entry| entry.item.kind == Kind::Fault).count();
         let format = |chosen: &[Entry<'_>]| {
-            let legend = wrapped(&legend(chosen, total, faults), self.width, 14);
-            [&*header, &legend, &self.rows(chosen), &verdict].concat().replace(TIED, " ")
+            let mut legend = legend(chosen, total, faults);
+            legend.extend(violation.map(|_| " replay --gdb debugs it."));
+            let legend = wrapped(&legend, self.width, 14);
+
+            let rows = self.rows(chosen);
+            let lines = String::from_iter(rows.iter().map(|row| self.format_row(row)));
+            Story { text: [&*header, &legend, &lines, &verdict].concat().replace(TIED, " "), rows }
         };
         if self.is_full {
             return format(&entries);
@@ -69,14 +87,14 @@ impl Layout {
         let mut chosen = Vec::new();
         for entry in entries.into_iter().take(MAX_CANDIDATES) {
             chosen.push(entry);
-            if format(&chosen).lines().count() > MAX_LINES {
+            if format(&chosen).text.lines().count() > MAX_LINES {
                 chosen.pop();
             }
         }
         format(&chosen)
     }
 
-    fn rows(&self, entries: &[Entry<'_>]) -> String {
+    fn rows(&self, entries: &[Entry<'_>]) -> Vec<Row> {
         let mut points: Vec<(&Point, &Entry<'_>)> = Vec::new();
         for entry in entries {
             points.push((&entry.item.start, entry));
@@ -84,7 +102,7 @@ impl Layout {
         }
         points.sort_by_key(|(point, _)| point.order);
 
-        let mut text = String::new();
+        let mut rows = Vec::new();
         for points in points.chunk_by(|(_, one), (_, next)| std::ptr::eq(*one, *next)) {
             let (point, entry) = points[0];
             let result = &entry.item.detail;
@@ -94,16 +112,15 @@ impl Layout {
                 _ => format!("→ {result}"),
             };
 
-            let mark = if entry.is_marked() { ">" } else { " " };
-            let line = format!(
-                "{mark}{:>11}  {:<8} {}",
-                ms(point.at),
-                entry.label,
-                self.cut(line, entry.item)
-            );
-            text += &wrapped(&line, self.width, INDENT);
+            let text = format!("{:<8} {}", entry.label, self.cut(line, entry.item));
+            rows.push(Row { at_us: point.at, text, is_marked: entry.is_marked() });
         }
-        text
+        rows
+    }
+
+    fn format_row(&self, row: &Row) -> String {
+        let mark = if row.is_marked { ">" } else { " " };
+        wrapped(&format!("{mark}{:>11}  {}", ms(row.at_us), row.text), self.width, INDENT)
     }
 
     fn cut(&self, text: String, item: &Item) -> String {

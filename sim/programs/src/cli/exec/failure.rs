@@ -29,7 +29,8 @@ pub(super) struct Report<'a> {
 }
 
 impl Report<'_> {
-    pub(super) fn print(&self) {
+    /// Returns the schedule to which the failure has shrunk, if it has.
+    pub(super) fn print(&self) -> Option<Schedule> {
         let Failure { program, run, .. } = self.failure;
         let Output { seed, date, ending, .. } = &run.output;
         let place = program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
@@ -38,8 +39,10 @@ impl Report<'_> {
 
         // Each run of a command that exceeds a limit takes as long as that allows.
         let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
-        let needs_stalls =
-            !time.is_zero() && !matches!(ending, Ending::Exceeded(_)) && self.shrink(time);
+        let can_shrink = !time.is_zero() && !matches!(ending, Ending::Exceeded(_));
+        let shrunk = if can_shrink { self.shrink(time) } else { None };
+        let saved = shrunk.as_ref().and_then(|schedule| self.save(schedule));
+        let needs_stalls = shrunk.as_ref().is_some_and(|schedule| !schedule.stalls().is_empty());
         if self.may_always_fail && !needs_stalls {
             remark(
                 "no seed has passed, so this need not be a race: check that the tests pass without orrery-sim",
@@ -53,12 +56,16 @@ impl Report<'_> {
             remark(&format!("interrupted by {signal}; shrink it again with: {command}"));
         }
 
-        let command = self.repeating_command(&format!("{source}{}", stall_flags(self.arguments)));
-        remark(&format!("repeat it with: {command}"));
+        let source = format!("{source}{}", stall_flags(self.arguments));
+        if !self.arguments.debugger.is_wanted() {
+            let flags = format!("--gdb {}", saved.as_ref().unwrap_or(&source));
+            remark(&format!("debug it with: {}", self.repeating_command(&flags)));
+        }
+        remark(&format!("repeat it with: {}", self.repeating_command(&source)));
+        shrunk
     }
 
-    /// Returns whether the failure needs a stall.
-    fn shrink(&self, time: Duration) -> bool {
+    fn shrink(&self, time: Duration) -> Option<Schedule> {
         let mut printer = Printer::new(false, false);
         let mut progress =
             |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
@@ -69,18 +76,17 @@ impl Report<'_> {
             remark(
                 "a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints",
             );
-            return false;
+            return None;
         };
         remark(&race.summary());
         details(&race.lines);
-        self.save(&race.schedule);
-        !race.schedule.stalls().is_empty()
+        Some(race.schedule)
     }
 
-    /// Saves the stalls to which the seed has shrunk, if there are any, and prints the command that runs them.
-    fn save(&self, schedule: &Schedule) {
+    /// Saves the stalls to which the seed has shrunk, if there are any, and prints the command that runs them. Returns its flag.
+    fn save(&self, schedule: &Schedule) -> Option<String> {
         if schedule.stalls().is_empty() {
-            return;
+            return None;
         }
 
         let path = path_of_stalls(schedule);
@@ -88,17 +94,22 @@ impl Report<'_> {
         // An earlier search may have shrunk the same seed further.
         let is_shorter = |saved: Schedule| saved.stalls().len() < schedule.stalls().len();
         if interrupt::received().is_some() && Schedule::read(&path).is_ok_and(is_shorter) {
-            return remark(&format!("{} already has fewer stalls, and is kept", path.display()));
+            remark(&format!("{} already has fewer stalls, and is kept", path.display()));
+            return None;
         }
 
         match create_tagged_directory(SAVE_DIRECTORY.as_ref())
             .and_then(|()| fs::write(&path, schedule.text()))
         {
             Ok(()) => {
-                let command = self.repeating_command(&format!("--stalls {}", path.display()));
-                remark(&format!("run only these with: {command}"));
+                let source = format!("--stalls {}", path.display());
+                remark(&format!("run only these with: {}", self.repeating_command(&source)));
+                Some(source)
             }
-            Err(error) => remark(&format!("cannot save them as {}: {error}", path.display())),
+            Err(error) => {
+                remark(&format!("cannot save them as {}: {error}", path.display()));
+                None
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use harness::{Date, low_level::text::count};
 use self::{
     failure::{create_tagged_directory, describe_start},
     printer::{BROKEN_PIPE, Printer, details, remark},
-    search::{search, seeds_of},
+    search::{Verdict, search, seeds_of},
 };
 use super::arguments::Exec;
 use crate::{
@@ -36,6 +36,7 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
         (None, None) => Date::from_environment().map_err(|error| error.to_string())?,
         (_, date) => date,
     };
+    arguments.debugger.check()?;
 
     // A command that runs in place must see the same directory as its repetition.
     if let Some(directory) = &arguments.cores {
@@ -58,12 +59,16 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     }
 
     let is_search = arguments.seeds.is_some() || arguments.time.is_some();
-    let code = if is_search {
+    let verdict = if is_search {
         search(arguments, &suite, seeds, date)?
     } else {
-        suite.exit_code(&run_once(arguments, &suite, &schedule)?)
+        run_once(arguments, &suite, &schedule)?
     };
-    Ok(code.into())
+
+    if let Some(recorded) = verdict.recorded {
+        recorded.debug(arguments.debugger.request())?;
+    }
+    Ok(verdict.exit_code.into())
 }
 
 fn prepare(arguments: &Exec) -> Result<Suite, String> {
@@ -83,31 +88,38 @@ fn prepare(arguments: &Exec) -> Result<Suite, String> {
     Ok(suite)
 }
 
-/// Runs the programs, and returns the ending of the first that fails.
-fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Ending, String> {
+/// Runs the programs, and returns the verdict of the first that fails, or else of the last that has a test.
+fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verdict, String> {
+    let is_recorded = arguments.debugger.is_wanted();
     let observation = Observation {
-        traces: arguments.calls || arguments.stalls.is_some(),
+        traces: arguments.calls || arguments.stalls.is_some() || is_recorded,
         describes_threads: true,
         core_directory: arguments.cores.clone(),
+        is_recorded,
         ..Observation::default()
     };
 
     // Only an input that several programs share needs a recording, and so has a limit.
-    let recorded = RecordedInput::default();
+    let shared_input = RecordedInput::default();
     let input = || -> Input {
-        if suite.programs.len() > 1 { recorded.open() } else { Rc::new(RefCell::new(io::stdin())) }
+        if suite.programs.len() > 1 {
+            shared_input.open()
+        } else {
+            Rc::new(RefCell::new(io::stdin()))
+        }
     };
 
     let mut printer = Printer::new(arguments.verbose, arguments.calls);
     let mut has_tests = false;
     let mut failure = None;
+    let mut recorded = None;
     for program in &suite.programs {
         if let Some(name) = &program.name {
             remark(&format!("running {name}"));
         }
 
         let mut summary = Summary::new(suite.runner.clone());
-        let run = program.job.run(schedule, &observation, input(), &mut |event| {
+        let mut run = program.job.run(schedule, &observation, input(), &mut |event| {
             summary.read(&event);
             printer.pass_on(event)
         })?;
@@ -115,6 +127,9 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Endi
         has_tests |= !summary.is_empty();
 
         let ending = run.output.ending.clone();
+        if failure.is_none() && !(ending.is_success() && summary.is_empty()) {
+            recorded = run.recorded.take();
+        }
         report_run(arguments, schedule, run);
         if !ending.is_success() {
             let goes_on = suite.goes_on_after_failure && ending != BROKEN_PIPE;
@@ -125,7 +140,8 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Endi
         }
     }
 
-    failure.or(has_tests.then_some(Ending::Exited(0))).ok_or_else(|| NO_TEST.into())
+    let ending = failure.or(has_tests.then_some(Ending::Exited(0))).ok_or(NO_TEST)?;
+    Ok(Verdict { exit_code: suite.exit_code(&ending), recorded })
 }
 
 /// Describes an ending that the exit code does not show, and the listed stalls.

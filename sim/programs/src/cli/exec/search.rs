@@ -16,15 +16,23 @@ use crate::{
     cli::arguments::Exec,
     exec::{
         Ending, Output,
+        debugging::RecordedRun,
         input::RecordedInput,
         job::Observation,
         parallel::job_count,
-        schedule::DEFAULT_MAX_DELAY,
-        search::{Observer, Outcome, Record, Search},
+        schedule::{DEFAULT_MAX_DELAY, Schedule},
+        search::{Failure, Observer, Outcome, Record, Search},
         suite::Suite,
     },
     supervision::Event,
 };
+
+/// The result of a search, or of one run of each program.
+pub(super) struct Verdict {
+    pub(super) exit_code: u8,
+    /// The run to debug, if a debugger is wanted.
+    pub(super) recorded: Option<RecordedRun>,
+}
 
 struct Progress {
     printer: Printer,
@@ -57,13 +65,13 @@ pub(super) fn seeds_of(arguments: &Exec) -> Result<RangeInclusive<u64>, String> 
     Ok(first..=last)
 }
 
-/// Runs seeds until one fails, and returns the exit code.
+/// Runs seeds until one fails.
 pub(super) fn search(
     arguments: &Exec,
     suite: &Suite,
     seeds: RangeInclusive<u64>,
     date: Option<Date>,
-) -> Result<u8, String> {
+) -> Result<Verdict, String> {
     let _signals = interrupt::catch_signals();
     let search = Search {
         date,
@@ -83,10 +91,11 @@ pub(super) fn search(
     let record =
         search.run(&suite.programs, seeds, &mut Progress { printer, started: Instant::now() })?;
 
-    match &record.outcome {
+    let mut recorded = None;
+    let exit_code = match &record.outcome {
         Outcome::Passed => {
             report_pass(suite, &record);
-            Ok(0)
+            0
         }
         Outcome::Failed(failure) => {
             // After a pass, the seed's order must be the cause even of such an ending.
@@ -98,20 +107,46 @@ pub(super) fn search(
                 remark(&format!("no verdict: {cause}"));
             } else {
                 let may_always_fail = is_first && suite.runner.is_some();
-                Report { arguments, search: &search, failure, may_always_fail }.print();
+                let shrunk =
+                    Report { arguments, search: &search, failure, may_always_fail }.print();
+                if arguments.debugger.is_wanted() {
+                    recorded = record_failure(&search, failure, shrunk)?;
+                }
             }
-            Ok(suite.exit_code(ending))
+            suite.exit_code(ending)
         }
         Outcome::Stopped { seed, ending } => {
             if *ending != BROKEN_PIPE {
                 remark(&format!("seed {seed} failed: {ending}"));
             }
-            Ok(suite.exit_code(ending))
+            suite.exit_code(ending)
         }
         Outcome::Interrupted(signal) => {
             report_interruption(arguments, date, &record, *signal);
-            Ok(signal.exit_code())
+            signal.exit_code()
         }
+    };
+    Ok(Verdict { exit_code, recorded })
+}
+
+/// Records a failure for the debugger, with the stalls to which it has shrunk, or else those of its seed. A signal cancels that.
+fn record_failure(
+    search: &Search,
+    failure: &Failure,
+    shrunk: Option<Schedule>,
+) -> Result<Option<RecordedRun>, String> {
+    if interrupt::received().is_some() {
+        return Ok(None);
+    }
+
+    let seed = failure.run.output.seed;
+    let schedule = shrunk.unwrap_or_else(|| Schedule::of_seed(seed, search.date, search.max_delay));
+    match failure.record(&schedule, &search.input) {
+        _ if interrupt::received().is_some() => Ok(None),
+        None => Err(format!(
+            "the failure of seed {seed} has not repeated in the run for the debugger; if a file of the host has just changed, try again"
+        )),
+        recorded => Ok(recorded),
     }
 }
 

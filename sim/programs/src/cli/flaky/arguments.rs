@@ -6,7 +6,10 @@ use clap::Args;
 use harness::{Date, arguments::parse_duration, low_level::shard::Shard};
 
 use crate::{
-    cli::machine::{Machine, delay, duration},
+    cli::{
+        debugger::Debugger,
+        machine::{Machine, delay, duration},
+    },
     exec::{parallel::job_count, target::Target},
     flaky::{
         Cause,
@@ -53,6 +56,8 @@ pub(in crate::cli) struct Flaky {
     /// Repeat the failure that a search has saved in this file, with the command in it.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "time", "seeds", "seed", "test", "causes", "max_delay", "date", "timeout", "results", "shard", "Machine", "Policy"])]
     pub(super) replay: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) debugger: Debugger,
     /// The directory of saved failures and of the report.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
     pub(super) directory: PathBuf,

@@ -2,7 +2,10 @@
 
 use serde::Serialize;
 
-use super::review::{Conclusion, Review, Status};
+use super::{
+    phrases,
+    review::{Conclusion, Review, Status},
+};
 use crate::flaky::Report;
 
 #[derive(Serialize)]
@@ -14,11 +17,13 @@ struct Document<'a> {
     tolerated: Vec<&'a str>,
     missing_known: &'a [String],
     page: Option<String>,
+    debug_commands: Vec<String>,
     #[serde(flatten)]
     report: &'a Report,
 }
 
 pub(super) fn text(review: &Review) -> Result<String, String> {
+    let findings = review.report.tests.iter().flat_map(|test| &test.findings);
     let document = Document {
         verdict: review.conclusion(),
         signal: review.signal.map(|signal| signal.to_string()),
@@ -27,6 +32,7 @@ pub(super) fn text(review: &Review) -> Result<String, String> {
         tolerated: review.names_with(Status::Tolerated),
         missing_known: &review.missing_known,
         page: review.page.map(|page| page.to_string_lossy().into_owned()),
+        debug_commands: findings.filter_map(phrases::debug_command).collect(),
         report: review.report,
     };
     serde_json::to_string_pretty(&document).map_err(|error| format!("cannot write JSON: {error}"))

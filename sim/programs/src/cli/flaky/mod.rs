@@ -46,7 +46,12 @@ use crate::flaky::{
 pub(super) fn run(arguments: &Flaky) -> Result<ExitCode, String> {
     let _signals = interrupt::catch_signals();
     if let Some(path) = &arguments.replay {
-        return replay::run(path, arguments.json).map(ExitCode::from);
+        return replay::run(path, arguments.json, &arguments.debugger).map(ExitCode::from);
+    }
+    if arguments.debugger.is_wanted() {
+        return Err(
+            "--gdb needs --replay, with the file of a failure that a search has saved".into()
+        );
     }
 
     let options = arguments.options();

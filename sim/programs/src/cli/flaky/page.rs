@@ -93,6 +93,9 @@ fn explanation(review: &Review, test: &TestReport, status: Status, finding: &Fin
     if let Some(command) = phrases::repeat_command(finding) {
         html += &format!("<p class=\"repeat\">Repeat it: {}</p>", element("code", &command));
     }
+    if let Some(command) = phrases::debug_command(finding) {
+        html += &format!("<p class=\"repeat\">Debug it: {}</p>", element("code", &command));
+    }
     html + &timeline::html(&finding.timeline)
 }
 

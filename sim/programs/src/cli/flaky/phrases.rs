@@ -117,6 +117,10 @@ pub(super) fn repeat_command(finding: &Finding) -> Option<String> {
     Some(format!("orrery-sim flaky --replay {}", one_line(&shell_word(file))))
 }
 
+pub(super) fn debug_command(finding: &Finding) -> Option<String> {
+    Some(format!("{} --gdb", repeat_command(finding)?))
+}
+
 /// Lists the calls that the simulator has refused to a test.
 pub(super) fn refusals(test: &TestReport) -> Vec<String> {
     let refused = test.refused.iter().take(MAX_LINES);

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::phrases;
 use crate::{
-    cli::exec::printer::remark,
+    cli::{debugger::Debugger, exec::printer::remark},
     flaky::{
         Finding,
         replay::{Replay, Replayed, replay},
@@ -23,8 +23,13 @@ struct Document<'a> {
 }
 
 /// Returns the exit code.
-pub(super) fn run(path: &Path, is_json: bool) -> Result<u8, String> {
-    let replay = replay(path, &remark)?;
+pub(super) fn run(path: &Path, is_json: bool, debugger: &Debugger) -> Result<u8, String> {
+    if is_json && debugger.is_wanted() {
+        return Err("--gdb cannot be used with --json".into());
+    }
+    debugger.check()?;
+
+    let mut replay = replay(path, debugger.is_wanted(), &remark)?;
     let (result, finding, code) = match &replay.result {
         Replayed::Repeats(finding) => ("repeats", Some(finding), 1),
         Replayed::FailsOtherwise(finding) => ("fails_otherwise", Some(finding), 1),
@@ -40,7 +45,12 @@ pub(super) fn run(path: &Path, is_json: bool) -> Result<u8, String> {
     } else {
         text(&replay)
     };
-    print(&output).map(|()| code)
+    print(&output)?;
+
+    if let Some(recorded) = replay.recorded.take() {
+        recorded.debug(debugger.request())?;
+    }
+    Ok(code)
 }
 
 fn text(replay: &Replay) -> String {

@@ -114,6 +114,11 @@ fn footer(review: &Review, is_verbose: bool) -> Vec<String> {
     lines.extend(phrases::effort(review));
     lines.extend(phrases::obstacle(review));
 
+    let mut findings = review.report.tests.iter().flat_map(|test| &test.findings);
+    if findings.any(|finding| finding.file.is_some()) {
+        lines.push("To debug a failure, add --gdb to the command that repeats it".into());
+    }
+
     let page = review.page.map(|page| format!(" Report: {}", file_name(page)));
     lines.push(format!("{}.{}", phrases::totals(review), page.unwrap_or_default()));
     lines

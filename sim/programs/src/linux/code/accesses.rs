@@ -17,7 +17,7 @@ pub(crate) struct Access {
 }
 
 impl Access {
-    fn addresses(self) -> Range<u64> {
+    pub(crate) fn addresses(self) -> Range<u64> {
         self.address..self.address.saturating_add(self.bytes)
     }
 

@@ -12,6 +12,7 @@
 //! | [`interpreter`] | The dynamic loader that a program names |
 //! | [`leaks`] | The instructions that reveal the host's processor |
 //! | [`points`] | The instructions before which a thread may stall |
+//! | [`predecessors`] | The instructions that may run just before another |
 //! | [`stores`](mod@stores) | The memory that an instruction writes |
 //! | [`symbols`], [`unwind`], [`go_frames`] | The frames of a stack, with their source lines |
 
@@ -30,6 +31,7 @@ mod go_frames;
 mod interpreter;
 mod leaks;
 mod points;
+mod predecessors;
 mod runtime;
 mod stores;
 mod symbols;
@@ -48,6 +50,7 @@ pub(crate) use self::{
     interpreter::Interpreter,
     leaks::{Leak, LeakKind, Leaks},
     points::{Analysis, Group, Point, PointKind, is_steppable},
+    predecessors::{MAX_LEAD_BYTES, Neighborhood, repetition_length},
     runtime::is_runtime_library,
     stores::{AddressRegisters, stores},
     symbols::Symbols,

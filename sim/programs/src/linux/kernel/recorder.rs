@@ -27,6 +27,7 @@ use crate::{
     },
     supervision::{
         Capture, CoreFile, Event, Exit, MAX_GAPS, Mode, SDK_FILE, Step, TraceLine,
+        debugging::Stamp,
         resources::{NO_REMEDY, remedy},
         stall::{NoteKind, OrderNote, Stall},
     },
@@ -61,9 +62,15 @@ pub(crate) struct Recorder {
     pub(crate) sdk_messages: SdkMessages,
     pub(crate) core_prefix: Option<PathBuf>,
     core_count: usize,
+    /// In a recorded start, the numbers of the step's events and notes that have a time.
+    stamped: Option<(usize, usize)>,
 }
 
 impl Recorder {
+    pub(crate) fn begin_stamps(&mut self) {
+        self.stamped = Some((0, 0));
+    }
+
     pub(crate) fn set_mode(&mut self, mode: &Mode) {
         self.is_command = matches!(mode, Mode::Command(_));
     }
@@ -81,6 +88,7 @@ impl Recorder {
 
     pub(crate) fn end_step(&mut self, deadline: Option<Duration>) -> Step {
         let digest = Some(self.digest).filter(|digest| *digest != self.digest_before_step);
+        self.stamped = self.stamped.and(Some((0, 0)));
         let may_buffer_sdk_lines = self.sdk_messages.may_be_buffered();
         Step { deadline, digest, may_buffer_sdk_lines, ..std::mem::take(&mut self.step) }
     }
@@ -133,6 +141,18 @@ impl Recorder {
     /// Adds a remark on the order of threads, which a report may show.
     pub(crate) fn note_order(&mut self, kind: NoteKind, text: String) {
         self.step.order_notes.push(OrderNote { kind, text });
+    }
+
+    /// Gives a time to the events and the notes that have none, if the start is recorded.
+    pub(crate) fn stamp(&mut self, now: u64) {
+        let Some((stamped_events, stamped_notes)) = &mut self.stamped else { return };
+        let events = self.step.events.len() - *stamped_events;
+        let notes = self.step.order_notes.len() - *stamped_notes;
+        if events + notes > 0 {
+            *stamped_events += events;
+            *stamped_notes += notes;
+            self.step.stamps.push(Stamp { uptime: Duration::from_nanos(now), events, notes });
+        }
     }
 
     /// Adds a call to the hash.
@@ -336,7 +356,7 @@ fn signal_name(number: c_int) -> &'static str {
     Signal::try_from(number).map_or("a real-time signal", Signal::as_str)
 }
 
-fn exit_of(status: c_int) -> Exit {
+pub(crate) fn exit_of(status: c_int) -> Exit {
     if WIFEXITED(status) {
         Exit::Code(WEXITSTATUS(status))
     } else {

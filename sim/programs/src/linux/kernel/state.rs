@@ -141,6 +141,9 @@ impl Kernel {
         let cache = launch.prefix_cache.as_ref().filter(|_| launch.core_prefix.is_none());
         let session = Session::new(cache, memory_limit(launch));
         session.set_cpu_account(launch.cpu_account.clone());
+        if launch.is_recorded {
+            session.begin_recording();
+        }
 
         let mut threads = Threads::new(launch, first_id);
         let network = NetworkStack::new(launch, network, volume.kernel_memory());

@@ -53,6 +53,19 @@ impl Binding {
     }
 }
 
+/// Runs an operation on all cores that this thread may use. A process that it starts inherits those.
+pub(crate) fn unbound<T>(operation: impl FnOnce() -> T) -> T {
+    let binding = CURRENT.with_borrow(Weak::upgrade);
+    let Some((binding, bound)) = binding.zip(sched_getaffinity(THIS_THREAD).ok()) else {
+        return operation();
+    };
+
+    let _ = sched_setaffinity(THIS_THREAD, &binding.allowed);
+    let result = operation();
+    let _ = sched_setaffinity(THIS_THREAD, &bound);
+    result
+}
+
 impl Drop for Binding {
     fn drop(&mut self) {
         let _ = sched_setaffinity(THIS_THREAD, &self.allowed);

@@ -35,6 +35,15 @@ pub(super) enum BreakpointKind {
     Hardware,
 }
 
+/// The event at which a debug register stops a thread, with its bits in the control register.
+#[derive(Clone, Copy)]
+pub(super) enum Condition {
+    /// It stops before the instruction. For the others, it stops after that.
+    Execution = 0b00,
+    Write = 0b01,
+    Access = 0b11,
+}
+
 /// Returns the kind of breakpoint that has caused a SIGTRAP with this `si_code`, unless a single step has.
 pub(super) fn breakpoint_kind(signal_code: i32) -> Option<BreakpointKind> {
     match signal_code {
@@ -105,15 +114,20 @@ pub(super) fn write_debug_register(thread: RealThread, register: usize, value: u
     ptrace::write_user(thread.0, debug_register_offset(register), value.cast_signed()).is_ok()
 }
 
+/// Returns the bits of the control register that enable a debug register, for 1, 2, 4 or 8 aligned bytes.
+pub(super) fn control_bits(register: usize, condition: Condition, bytes: u64) -> u64 {
+    let length = if bytes == 8 { 0b10 } else { bytes - 1 };
+    1 << (2 * register) | (condition as u64 | length << 2) << (16 + 4 * register)
+}
+
 /// Returns whether the host has accepted them.
 pub(super) fn set_debug_registers(thread: RealThread, addresses: DebugRegisters) -> bool {
     let write = |register, value| write_debug_register(thread, register, value);
 
-    // Each register has two bits that enable it. With all others clear, it stops the thread before an instruction.
     let mut control = 0;
     for (register, address) in addresses.into_iter().enumerate() {
         if address != 0 && write(register, address) {
-            control |= 1 << (2 * register);
+            control |= control_bits(register, Condition::Execution, 1);
         }
     }
     write(CONTROL_REGISTER, control) && (control != 0 || addresses == DebugRegisters::default())

@@ -101,10 +101,14 @@ impl CodeMapping {
 
     /// Reads the code at an address from its file, in which it has no breakpoints.
     pub(super) fn original<const BYTES: usize>(&self, address: u64) -> Option<[u8; BYTES]> {
-        let position = self.position + address.checked_sub(self.addresses.start)?;
         let mut code = [0; BYTES];
-        File::open(&self.file.as_ref()?.path).ok()?.read_exact_at(&mut code, position).ok()?;
-        Some(code)
+        self.read_original(address, &mut code).map(|()| code)
+    }
+
+    /// Like [`original`](Self::original), for any length.
+    pub(super) fn read_original(&self, address: u64, code: &mut [u8]) -> Option<()> {
+        let position = self.position + address.checked_sub(self.addresses.start)?;
+        File::open(&self.file.as_ref()?.path).ok()?.read_exact_at(code, position).ok()
     }
 }
 

@@ -18,67 +18,23 @@ use super::{
     launch::{attach_to_shell, confine},
     leak_patches::{NewCode, hide_processor},
     loaded_program::{LoadedProgram, StartIds, prepare_program},
-    loop_heads::{self, Finding, Inquiry},
+    loop_heads,
     ptrace::{
         NO_CALL, RealThread, Registers, SCRATCH, SYSCALL, Stop, TICK, lost_control, result_of,
     },
     seccomp::Filter,
     signal_frame::{Cause, Delivery, push_frame},
     spin::{STEPPING_FLAGS, TICKS_PER_SECOND, settle_in_cycle, start_ticks},
-    watchpoints::{Hit, Watchlist, Watchpoints},
+    trap::{Resumption, Trap},
+    watchpoints::Watchpoints,
 };
-use crate::{
-    linux::abi::{Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string},
-    supervision::wait_loop::LoopHead,
+use crate::linux::abi::{
+    Call, CloneFlags, PathPtr, SAVED_MASK_OFFSET, SignalSet, UserPtr, c_string,
 };
 
 /// The signals that an instruction of the thread itself can cause.
 const FAULTS: [Signal; 5] =
     [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
-
-/// Why a thread has stopped running its own code.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Trap {
-    /// It is about to make a system call.
-    Call,
-    /// It has read the time-stamp counter.
-    Counter,
-    /// It has executed RDRAND or RDSEED, and needs the number.
-    Random(Destination),
-    /// Its process has run a [slice](super::bytecodes) of bytecodes.
-    Slice { instruction: u64 },
-    /// An instruction has faulted. The thread must enter a handler, or end.
-    Fault { signal: c_int, instruction: u64 },
-    /// It has executed the `int3` at this address, which may be the program's own. If so, it has faulted.
-    Breakpoint { address: u64, r14: u64 },
-    /// It has reached the address in one of its debug registers.
-    DebugRegister(u64),
-    /// It has made an access that conflicts with one of its [`Watchlist`].
-    Watchpoint(Hit),
-    /// It waits in a cycle, and has stopped at the same instruction as in every run.
-    Spin { instruction: u64 },
-    /// It has used the seconds of its [`Resumption`], and has stopped at a random instruction.
-    Computation { instruction: u64, finding: Option<Finding> },
-}
-
-/// The conditions under which a thread runs its own code.
-#[derive(Clone, Hash)]
-pub(crate) struct Resumption {
-    /// The value of the time-stamp counter, unless the vDSO has shown a later uptime.
-    pub(crate) counter: u64,
-    pub(crate) cores: u32,
-    /// Whether it must pass the breakpoint at its next instruction, and the first byte of that if the breakpoint is a stall's.
-    pub(crate) is_at_breakpoint: bool,
-    pub(crate) original: Option<u8>,
-    /// They belong to each request, because a snapshot does not keep them.
-    pub(crate) debug_registers: DebugRegisters,
-    pub(crate) watchlist: Watchlist,
-    /// The instructions that have breakpoints during this request.
-    pub(crate) loop_heads: Vec<LoopHead>,
-    /// The CPU time after which it stops, and what is then wanted of its loop.
-    pub(crate) seconds: u32,
-    pub(crate) inquiry: Option<Inquiry>,
-}
 
 /// A real thread. It is stopped, except within [`run`](Self::run).
 pub(super) struct LiveThread {
@@ -232,13 +188,12 @@ impl LiveThread {
     /// number of steps that its watchpoints have taken.
     pub(super) fn run(&mut self, resumption: &Resumption) -> (Trap, u32) {
         self.prepare_to_run(resumption.debug_registers);
-        self.map_new_code();
+        if self.new_code().is_some() {
+            self.make_call();
+        }
         let removals = loop_heads::arm(self.thread, &resumption.loop_heads);
 
-        let next = self.registers.rip;
-        let head =
-            removals.iter().find(|patch| resumption.is_at_breakpoint && patch.address == next);
-        let original = resumption.original.or(head.map(|patch| patch.to));
+        let original = resumption.original_at(self.registers.rip, &removals);
         let mut watchpoints =
             Watchpoints::new(self.thread, resumption.debug_registers, &resumption.watchlist);
         let mut passage = original.and_then(|byte| watchpoints.step_over(self.registers, byte));
@@ -265,14 +220,19 @@ impl LiveThread {
         (trap, steps)
     }
 
-    /// Makes its present call, if that maps code which must be patched before it runs.
-    fn map_new_code(&mut self) {
+    /// Returns the code that its present call maps, if that must be patched before it runs.
+    fn new_code(&self) -> Option<NewCode> {
         let Call { number, arguments, .. } = self.call();
-        if let Some(code) = NewCode::of(number, &arguments) {
-            self.thread.advance();
-            if let Ok(start) = result_of(self.thread.registers().rax) {
-                self.has_leak |= code.patch(self.thread, start.cast_unsigned()).is_err();
-            }
+        NewCode::of(number, &arguments)
+    }
+
+    /// Lets the real kernel make its present call, and stops it at the end of that.
+    pub(super) fn make_call(&mut self) {
+        self.thread.advance();
+        if let Some(code) = self.new_code()
+            && let Ok(start) = result_of(self.thread.registers().rax)
+        {
+            self.has_leak |= code.patch(self.thread, start.cast_unsigned()).is_err();
         }
     }
 
@@ -282,7 +242,7 @@ impl LiveThread {
         self.is_dirty = true;
     }
 
-    fn prepare_to_run(&mut self, debug_registers: DebugRegisters) {
+    pub(super) fn prepare_to_run(&mut self, debug_registers: DebugRegisters) {
         if std::mem::take(&mut self.is_dirty) {
             self.thread.set_registers(self.registers);
         }
@@ -292,7 +252,7 @@ impl LiveThread {
     }
 
     /// Handles a stop, and returns the trap that it is, if any.
-    fn trap_at(&mut self, stop: Stop, resumption: &Resumption) -> Option<Trap> {
+    pub(super) fn trap_at(&mut self, stop: Stop, resumption: &Resumption) -> Option<Trap> {
         match stop {
             Stop::Call => {
                 // Whether the thread was being stepped depends on real time, so it must not find those flags in r11.
@@ -324,7 +284,7 @@ impl LiveThread {
     }
 
     /// Takes the real registers as those with which the thread resumes, and returns the address of its next instruction.
-    fn stop_here(&mut self) -> u64 {
+    pub(super) fn stop_here(&mut self) -> u64 {
         self.registers = Registers { orig_rax: NO_CALL, ..self.thread.registers() };
         self.registers.rip
     }

@@ -27,22 +27,25 @@ mod lookahead;
 mod loop_heads;
 mod memory_usage;
 mod memory_watch;
+pub(super) mod playback;
 mod processes;
 mod program_copy;
 mod protection;
 mod ptrace;
 mod python_stack;
 mod python_tracer;
+pub(super) mod recording;
 mod seccomp;
 mod shared_memory;
 mod signal_frame;
 mod spin;
 mod tracee;
+mod trap;
 mod vdso;
 mod watchpoints;
 
 pub(crate) use self::{
-    affinity::Binding,
+    affinity::{Binding, unbound},
     backtrace::ProcessFiles,
     breakpoints::{DebugRegisters, INT3, Patch},
     cache::Session,
@@ -53,7 +56,6 @@ pub(crate) use self::{
     host_files::{HostFiles, HostHandle, HostStatus, MODIFIED_SECONDS, read_source_file},
     instructions::Destination,
     launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
-    live_thread::{Resumption, Trap},
     loaded_program::{LoadedProgram, StartIds},
     lookahead::{Foreseen, Region},
     loop_heads::{Finding, Inquiry},
@@ -65,5 +67,6 @@ pub(crate) use self::{
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
     tracee::{MappingSource, Tracee, Turn},
+    trap::{Resumption, Trap},
     watchpoints::{Hit, Watchlist},
 };

@@ -98,3 +98,34 @@ impl SharedMemory {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
 }
+
+/// The contents of a memory, without its holes.
+pub(super) struct SavedMemory {
+    length: u64,
+    /// The bytes at some offsets.
+    parts: Vec<(u64, Vec<u8>)>,
+}
+
+impl SavedMemory {
+    pub(super) fn save(memory: &SharedMemory) -> io::Result<Self> {
+        let mut parts = Vec::new();
+        for range in memory.touched_ranges()? {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            memory.read(range.start, &mut bytes)?;
+            parts.push((range.start, bytes));
+        }
+        Ok(Self { length: memory.length()?, parts })
+    }
+
+    pub(super) fn restore(&self) -> io::Result<SharedMemory> {
+        let memory = SharedMemory::new(self.length)?;
+        for (at, bytes) in &self.parts {
+            memory.write(*at, bytes)?;
+        }
+        Ok(memory)
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.parts.iter().map(|(_, bytes)| bytes.len()).sum()
+    }
+}

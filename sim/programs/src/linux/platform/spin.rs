@@ -7,7 +7,7 @@
 //! A loop whose state does not repeat is left to [`loop_heads`](super::loop_heads).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -18,11 +18,11 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     breakpoints::{MAX_INSTRUCTION_BYTES, breakpoint_kind},
-    ptrace::{ARITHMETIC_FLAGS, NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK},
+    ptrace::{ARITHMETIC_FLAGS, NO_CALL, RealThread, Registers, SCRATCH, Stop, TICK, lost_control},
 };
 use crate::linux::{
     abi::{Itimerval, PAGE_BYTES, SECOND_NS, Timeval},
-    code::{AddressRegisters, stores},
+    code::{Access, AddressRegisters, Effect, effect, stores},
 };
 
 /// The period of the timer, in CPU time.
@@ -196,4 +196,48 @@ pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Sto
         registers = step(thread, &registers)?;
     }
     Ok(true)
+}
+
+/// All that a spinning thread depends on. A thread in this state never leaves the cycle, so a playback needs no tick to find it.
+#[derive(Clone)]
+pub(super) struct SpinState {
+    registers: [u64; 18],
+    vectors: Vec<u8>,
+    /// The bytes that a round reads or writes, by their addresses.
+    memory: BTreeMap<u64, u8>,
+}
+
+impl SpinState {
+    /// Steps a thread that has settled in a cycle through one more round, which leaves it as it is.
+    pub(super) fn of(thread: RealThread) -> Self {
+        let first = thread.registers();
+        let mut addresses = BTreeSet::new();
+        let mut registers = first;
+        for _ in 0..MAX_CYCLE {
+            let code = next_code(thread, registers.rip).unwrap_or_default();
+            if let Effect::Accesses(accesses) = effect(&code, &address_registers(registers)) {
+                addresses.extend(accesses.into_iter().flat_map(Access::addresses));
+            }
+
+            registers = step(thread, &registers).unwrap_or_else(|stop| {
+                lost_control(format_args!("a spin has ended with {stop:?}"))
+            });
+            if state_of(registers) == state_of(first) {
+                break;
+            }
+        }
+
+        let byte_at = |address| Some((address, thread.read_value(address).ok()?));
+        Self {
+            registers: state_of(first),
+            vectors: thread.vector_registers(),
+            memory: addresses.into_iter().filter_map(byte_at).collect(),
+        }
+    }
+
+    pub(super) fn is_reached(&self, thread: RealThread, registers: Registers) -> bool {
+        state_of(registers) == self.registers
+            && thread.vector_registers() == self.vectors
+            && self.memory.iter().all(|(address, byte)| thread.read_value(*address) == Ok(*byte))
+    }
 }

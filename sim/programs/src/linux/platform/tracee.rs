@@ -1,6 +1,6 @@
 //! The interface to a program's thread. Each method is a request of the node's [`Session`], and [`LiveThread`] describes it.
 
-use std::{hash::Hash, ops::Range, path::Path};
+use std::{ops::Range, path::Path};
 
 use harness::{Violation, guest::CONFIGURATION};
 use libc::{O_RDONLY, O_RDWR};
@@ -17,7 +17,7 @@ use super::{
     file_memory::FileMemory,
     goroutines::Goroutine,
     instructions::Destination,
-    live_thread::{LiveThread, Resumption, Trap},
+    live_thread::LiveThread,
     loaded_program::{LoadedProgram, StartIds},
     lookahead::{Foreseen, fork, look_ahead},
     processes::Handle,
@@ -25,14 +25,16 @@ use super::{
     ptrace::{NO_CALL, Registers, SYSCALL},
     python_stack::python_stack,
     python_tracer::{Attachment, attach},
+    recording::{Arguments, Recording, ThreadLabel},
     seccomp::Filter,
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
+    trap::{Resumption, Trap},
     vdso,
 };
 use crate::{
     linux::{
-        abi::{Call, CloneFlags, PathPtr, SignalSet, UserPtr},
+        abi::{Call, CloneFlags, Id, PathPtr, SignalSet, UserPtr},
         code::Frame,
     },
     supervision::CoreFile,
@@ -57,6 +59,14 @@ pub(crate) struct Turn {
     pub(crate) has_leak: bool,
 }
 
+impl Turn {
+    fn of(thread: &mut LiveThread, resumption: &Resumption) -> Self {
+        let (trap, watched_steps) = thread.run(resumption);
+        let has_leak = std::mem::take(&mut thread.has_leak);
+        Self { trap, watched_steps, shown_uptime: thread.shown_uptime(), has_leak }
+    }
+}
+
 /// A thread. It is stopped, except within [`run`](Self::run).
 pub(crate) struct Tracee {
     session: Session,
@@ -66,7 +76,7 @@ pub(crate) struct Tracee {
 
 /// Requests.
 impl Tracee {
-    fn ask<A: Hash + 'static, T: Answer>(
+    fn ask<A: Arguments, T: Answer>(
         &self,
         arguments: A,
         operation: fn(&mut LiveThread, &A) -> T,
@@ -78,7 +88,7 @@ impl Tracee {
     }
 
     /// Like [`ask`](Self::ask), for an operation that changes the registers.
-    fn advance<A: Hash + 'static, T: Answer>(
+    fn advance<A: Arguments, T: Answer>(
         &mut self,
         arguments: A,
         operation: fn(&mut LiveThread, &A) -> T,
@@ -94,7 +104,7 @@ impl Tracee {
         answer
     }
 
-    fn post<A: Hash + 'static>(&self, arguments: A, operation: fn(&mut LiveThread, &A)) {
+    fn post<A: Arguments>(&self, arguments: A, operation: fn(&mut LiveThread, &A)) {
         self.session
             .post((self.handle, operation, arguments), |real, (handle, operation, arguments)| {
                 operation(real.thread(*handle), arguments)
@@ -176,17 +186,33 @@ impl Tracee {
 /// Running.
 impl Tracee {
     pub(crate) fn run(&mut self, resumption: Resumption) -> Turn {
-        let turn = self.advance(resumption, |thread, resumption| {
-            let (trap, watched_steps) = thread.run(resumption);
-            let has_leak = std::mem::take(&mut thread.has_leak);
-            Turn { trap, watched_steps, shown_uptime: thread.shown_uptime(), has_leak }
-        });
+        if let Some(recording) = self.session.recording() {
+            return self.run_recorded(resumption, &recording);
+        }
+        let turn = self.advance(resumption, Turn::of);
 
         // No operation of several requests is in flight, and no thread has stopped for a signal.
         if turn.trap == Trap::Call {
             self.session.allow_snapshot();
         }
         turn
+    }
+
+    fn run_recorded(&mut self, resumption: Resumption, recording: &Recording) -> Turn {
+        let (turn, call) = self.session.perform(|real| {
+            let thread = real.thread(self.handle);
+            let first_instruction = thread.registers.rip;
+            let turn = Turn::of(thread, &resumption);
+            recording.add_turn(self.handle, first_instruction, resumption, turn.trap, thread);
+            (turn, thread.call())
+        });
+        self.call = call;
+        turn
+    }
+
+    /// Returns its description for a recording.
+    pub(crate) fn label(&self, id: Id, name: &str) -> ThreadLabel {
+        ThreadLabel { handle: self.handle, id, name: name.into() }
     }
 
     pub(crate) fn store_random(&self, destination: Destination, number: u64) {
@@ -350,6 +376,13 @@ impl Tracee {
             MappingSource::Segment { memory, is_writable } => {
                 // A segment outlives this start, so the program's stores must really happen.
                 self.session.leave_cache();
+                if let Some(recording) = self.session.recording() {
+                    let access = access(is_writable);
+                    recording.add_segment(self.handle, memory, access);
+                    return self.session.perform(|real| {
+                        real.thread(self.handle).open_for_mapping(&memory.path(), access)
+                    });
+                }
                 (memory.path(), access(is_writable))
             }
             MappingSource::File { memory, is_writable } => {

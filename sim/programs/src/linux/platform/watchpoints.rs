@@ -7,17 +7,13 @@ use nix::sys::signal::Signal;
 
 use super::{
     breakpoints::{
-        BreakpointKind, CONTROL_REGISTER, DebugRegisters, STATUS_REGISTER, breakpoint_kind,
-        read_debug_register, step_over, write_debug_register,
+        BreakpointKind, CONTROL_REGISTER, Condition, DebugRegisters, STATUS_REGISTER,
+        breakpoint_kind, control_bits, read_debug_register, step_over, write_debug_register,
     },
     ptrace::{RealThread, Registers, Stop},
     spin::{address_registers, next_code, step},
 };
 use crate::linux::code::{Access, Effect, effect};
-
-/// The conditions of a debug register, in the control register.
-const ON_WRITE: u64 = 0b01;
-const ON_ACCESS: u64 = 0b11;
 
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Watchlist {
@@ -49,16 +45,6 @@ pub(super) struct Watchpoints<'a> {
 fn aligned_part(access: Access) -> Access {
     let fits = |bytes: &u64| *bytes <= access.bytes && access.address.is_multiple_of(*bytes);
     Access { bytes: [8, 4, 2].into_iter().find(fits).unwrap_or(1), ..access }
-}
-
-/// Returns the bits of the control register that make a debug register watch for conflicts with an access.
-fn control_bits(register: usize, access: Access) -> u64 {
-    let condition = if access.is_write { ON_ACCESS } else { ON_WRITE };
-    let length = match access.bytes {
-        8 => 0b10,
-        bytes => bytes - 1,
-    };
-    1 << (2 * register) | (condition | length << 2) << (16 + 4 * register)
 }
 
 impl<'a> Watchpoints<'a> {
@@ -153,7 +139,9 @@ impl<'a> Watchpoints<'a> {
         let mut control = 0;
         for (register, access) in chosen.into_iter().enumerate() {
             if write_debug_register(self.thread, register, access.address) {
-                control |= control_bits(register, access);
+                // A write conflicts with reads too.
+                let condition = if access.is_write { Condition::Access } else { Condition::Write };
+                control |= control_bits(register, condition, access.bytes);
             }
             self.armed.push((access, self.bytes_of(access)));
         }

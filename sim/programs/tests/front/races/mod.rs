@@ -19,7 +19,7 @@ fn benchmark_source(name: &str) -> String {
     fs::read_to_string(format!("{PROGRAMS}/{name}")).unwrap()
 }
 
-fn run_tool(directory: &Directory, command: &str) -> String {
+pub(super) fn run_tool(directory: &Directory, command: &str) -> String {
     let words: Vec<_> = command.split(' ').collect();
     let output =
         Command::new(words[0]).args(&words[1..]).current_dir(directory.path("")).output().unwrap();
@@ -28,7 +28,7 @@ fn run_tool(directory: &Directory, command: &str) -> String {
 }
 
 /// Returns a directory whose copy does not change as the cache in it grows.
-fn with_linked_cache() -> Directory {
+pub(super) fn with_linked_cache() -> Directory {
     let directory = Directory::new();
     fs::create_dir(directory.path("cache")).unwrap();
     directory.write("cache/CACHEDIR.TAG", "");
@@ -44,7 +44,7 @@ fn compiled(source: &str, flag: &str) -> Option<Directory> {
 }
 
 /// Returns the arguments of the command that a report offers after some words.
-fn offered<'a>(report: &'a Output, words: &str) -> &'a str {
+pub(super) fn offered<'a>(report: &'a Output, words: &str) -> &'a str {
     let line =
         report.stderr.lines().find_map(|line| line.split_once(&format!("{words}: orrery-sim ")));
     line.unwrap_or_else(|| panic!("no {words:?} in {}", report.stderr)).1

@@ -51,6 +51,7 @@ BROKEN  b       failed 5 of 5 runs, so it is set aside
 PASSED  c       failed 14 of 120 runs when it was saved; now 0 of 900
 
 3 passing tests without threads, timers or randomness: at least 3 runs each, median 7
+To debug a failure, add --gdb to the command that repeats it
 1 flaky, 1 broken, 3 passed.";
     assert_eq!(screen::text(&review(&report), false), expected);
 }
@@ -73,9 +74,9 @@ fn screen_drops_details_before_findings() {
     };
 
     assert_eq!(screen_of(7).matches("meanwhile").count(), 7);
-    assert_eq!(screen_of(12).matches("meanwhile").count(), 0);
-    assert_eq!(screen_of(12).matches("AssertionError").count(), 12);
-    assert_eq!(screen_of(18).matches("repeat: ").count(), 18);
+    assert_eq!(screen_of(11).matches("meanwhile").count(), 0);
+    assert_eq!(screen_of(11).matches("AssertionError").count(), 11);
+    assert_eq!(screen_of(17).matches("repeat: ").count(), 17);
     assert_has(&screen_of(19), &["t16", "and 2 more findings"]);
 }
 

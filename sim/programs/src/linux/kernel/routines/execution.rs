@@ -53,6 +53,7 @@ impl Kernel {
         self.page_cache.schedule_write_back(&mut self.clock);
 
         self.threads.known_loops.count_turn();
+        self.record_context();
         loop {
             let resumption = self.resumption();
             let heads = resumption.loop_heads.clone();

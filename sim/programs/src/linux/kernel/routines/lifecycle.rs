@@ -6,8 +6,8 @@ use nix::errno::Errno;
 use super::loading::set_ids;
 use crate::linux::{
     abi::{Id, PathPtr, SignalInfo, UserPtr},
-    kernel::{fs::status::Status, state::Kernel, threads::process::Process},
-    platform::{Cause, Delivery, FatalSignal, StartIds},
+    kernel::{fs::status::Status, recorder::exit_of, state::Kernel, threads::process::Process},
+    platform::{Cause, Delivery, FatalSignal, StartIds, recording::Ending},
 };
 
 impl Kernel {
@@ -46,6 +46,7 @@ impl Kernel {
             self.close(fd)?;
         }
         self.release_vfork_parent(self.threads.process_id());
+        self.record_ending(self.threads.process_id(), Ending::Executed);
         Ok(())
     }
 
@@ -57,6 +58,7 @@ impl Kernel {
             self.explain_end_of_stall(thread);
         }
         self.explain_end_of_loop(id);
+        self.record_ending(id, Ending::Exit(exit_of(status)));
 
         let is_of_command = self.threads.find_process(id).is_some_and(|it| it.command.is_some());
         let signals = self.threads.end_process(id, status);

@@ -22,6 +22,7 @@ pub(crate) mod permissions;
 mod preemption;
 pub(crate) mod process_files;
 mod process_status;
+mod recording;
 mod robust_mutexes;
 mod runtimes;
 mod sdk;

@@ -486,6 +486,7 @@ impl Kernel {
         let instruction = self.threads.thread().tracee.call().instruction;
         self.recorder.hash([instruction, length].as_bytes());
 
+        self.record_listed_stall();
         self.trace_stall(self.threads.thread_id(), place, length_us, is_explained);
         self.note_span(self.threads.thread_id(), self.clock.now()..self.clock.now() + length, true);
         self.threads.stall(&mut self.clock, length);

@@ -11,5 +11,5 @@ mod snapshot;
 mod tape;
 mod template;
 
-pub(super) use self::session::Answer;
 pub(crate) use self::session::Session;
+pub(super) use self::{session::Answer, snapshot::Snapshot};

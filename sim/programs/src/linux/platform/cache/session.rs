@@ -23,6 +23,7 @@ use super::{
 use crate::linux::platform::{
     memory_watch::{MemoryLimit, MemoryWatch},
     processes::{Handle, Processes},
+    recording::{Arguments, Recording},
     shared_memory::SharedMemory,
 };
 
@@ -154,6 +155,7 @@ struct State {
     real: Processes,
     memory_watch: MemoryWatch,
     head: Option<Head>,
+    recording: Option<Recording>,
     last_handle: Handle,
     cpu_account: Option<CpuAccount>,
     /// The part of the processes' CPU time that has been charged.
@@ -230,10 +232,21 @@ impl Session {
             real: Processes::default(),
             memory_watch: MemoryWatch::new(memory_limit),
             head,
+            recording: None,
             last_handle: 0,
             cpu_account: None,
             charged: Duration::ZERO,
         })))
+    }
+
+    /// Records all requests, for a debugger. There must have been none.
+    pub(crate) fn begin_recording(&self) {
+        self.leave_cache();
+        self.0.borrow_mut().recording = Some(Recording::default());
+    }
+
+    pub(crate) fn recording(&self) -> Option<Recording> {
+        self.0.borrow().recording.clone()
     }
 
     /// Counts a System V segment for the limit on its memory.
@@ -255,7 +268,7 @@ impl Session {
     }
 
     /// Makes a request that has an effect and an answer.
-    pub(in crate::linux::platform) fn ask<A: Hash + 'static, T: Answer>(
+    pub(in crate::linux::platform) fn ask<A: Arguments, T: Answer>(
         &self,
         arguments: A,
         operation: fn(&mut Processes, &A) -> T,
@@ -263,13 +276,25 @@ impl Session {
         let mut state = self.0.borrow_mut();
         let answer = state.answer((operation, &arguments), |real| operation(real, &arguments));
 
-        if let Some(backlog) = state.backlog() {
+        if let Some(recording) = &state.recording {
+            recording.add_request(arguments, operation, answer.clone());
+        } else if let Some(backlog) = state.backlog() {
             let expected = answer.clone();
             backlog.push(Deferred::Request(Box::new(move |real| {
                 operation(real, &arguments) == expected
             })));
         }
         answer
+    }
+
+    /// Makes a request of a recorded session. The caller adds it to the recording, in another form.
+    pub(in crate::linux::platform) fn perform<T: Answer>(
+        &self,
+        operation: impl FnOnce(&mut Processes) -> T,
+    ) -> T {
+        let mut state = self.0.borrow_mut();
+        assert!(state.head.is_none(), "a recorded session has no tape");
+        state.answer((), operation)
     }
 
     /// Makes a request that has no effect. Real processes that catch up need not repeat it.
@@ -282,7 +307,7 @@ impl Session {
     }
 
     /// Like [`peek`](Self::peek), for a request that fills `bytes`.
-    pub(in crate::linux::platform) fn read<A: Hash>(
+    pub(in crate::linux::platform) fn read<A: Arguments>(
         &self,
         arguments: A,
         bytes: &mut [u8],
@@ -294,13 +319,16 @@ impl Session {
             .borrow_mut()
             .answer((operation, &arguments, length), |real| operation(real, &arguments, length))?;
 
+        if let Some(recording) = &self.0.borrow().recording {
+            recording.add_read(arguments, operation, &answer);
+        }
         self.charge(length);
         bytes.copy_from_slice(&answer);
         Ok(())
     }
 
     /// Makes a request that has no answer. It needs no process, so a node that is killed on the tape never has one.
-    pub(in crate::linux::platform) fn post<A: Hash + 'static>(
+    pub(in crate::linux::platform) fn post<A: Arguments>(
         &self,
         arguments: A,
         operation: fn(&mut Processes, &A),
@@ -311,8 +339,12 @@ impl Session {
         }
 
         let Some(backlog) = state.backlog() else {
-            let State { real, memory_watch, .. } = &mut *state;
-            return memory_watch.guard(real, |real| operation(real, &arguments));
+            let State { real, memory_watch, recording, .. } = &mut *state;
+            memory_watch.guard(real, |real| operation(real, &arguments));
+            if let Some(recording) = recording {
+                recording.add_request(arguments, operation, ());
+            }
+            return;
         };
         backlog.push(Deferred::Request(Box::new(move |real| {
             operation(real, &arguments);

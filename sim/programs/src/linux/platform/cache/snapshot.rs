@@ -1,6 +1,6 @@
 //! The state of a node's processes: a [template](Template) of each, and all that a fork drops or shares.
 
-use std::{collections::BTreeMap, io};
+use std::collections::BTreeMap;
 
 use libc::{
     CLONE_FILES, CLONE_FS, CLONE_SIGHAND, CLONE_THREAD, CLONE_VM, MAP_FIXED, MAP_SHARED, O_RDONLY,
@@ -17,7 +17,7 @@ use crate::linux::platform::{
     live_thread::LiveThread,
     processes::{Handle, Processes},
     ptrace::{NO_CALL, RealThread, Registers, SCRATCH, Stop},
-    shared_memory::SharedMemory,
+    shared_memory::SavedMemory,
     spin::start_ticks,
 };
 
@@ -178,42 +178,15 @@ impl SavedProcess {
     }
 }
 
-/// The memory behind a mapped file, without its holes.
-struct SavedMemory {
-    length: u64,
-    /// The bytes at some offsets.
-    parts: Vec<(u64, Vec<u8>)>,
-}
-
-impl SavedMemory {
-    fn save(memory: &SharedMemory) -> io::Result<Self> {
-        let mut parts = Vec::new();
-        for range in memory.touched_ranges()? {
-            let mut bytes = vec![0; (range.end - range.start) as usize];
-            memory.read(range.start, &mut bytes)?;
-            parts.push((range.start, bytes));
-        }
-        Ok(Self { length: memory.length()?, parts })
-    }
-
-    fn restore(&self) -> io::Result<SharedMemory> {
-        let memory = SharedMemory::new(self.length)?;
-        for (at, bytes) in &self.parts {
-            memory.write(*at, bytes)?;
-        }
-        Ok(memory)
-    }
-}
-
 #[derive(Default)]
-pub(super) struct Snapshot {
+pub(in crate::linux::platform) struct Snapshot {
     processes: Vec<SavedProcess>,
     memories: BTreeMap<Handle, SavedMemory>,
 }
 
 impl Snapshot {
     /// Returns `None` for processes that a fork cannot capture. They stay as they are.
-    pub(super) fn take(real: &Processes) -> Option<Self> {
+    pub(in crate::linux::platform) fn take(real: &Processes) -> Option<Self> {
         let file_bytes: u64 = real.memories.values().map(|memory| memory.gauge().bytes()).sum();
         if !real.borrowers.is_empty() || file_bytes > MAX_FILE_BYTES {
             return None;
@@ -233,7 +206,7 @@ impl Snapshot {
         Some(snapshot)
     }
 
-    pub(super) fn restore(&self) -> Option<Processes> {
+    pub(in crate::linux::platform) fn restore(&self) -> Option<Processes> {
         let mut real = Processes::default();
         for (handle, memory) in &self.memories {
             real.memories.insert(*handle, memory.restore().ok()?);
@@ -246,10 +219,9 @@ impl Snapshot {
     }
 
     /// Returns its size. A mapped file counts twice, because the templates keep the original.
-    pub(super) fn bytes(&self) -> usize {
+    pub(in crate::linux::platform) fn bytes(&self) -> usize {
         let processes =
             self.processes.iter().map(|process| PROCESS_BYTES + process.layout.private_bytes);
-        let parts = self.memories.values().flat_map(|memory| &memory.parts);
-        processes.chain(parts.map(|(_, bytes)| 2 * bytes.len())).sum()
+        processes.chain(self.memories.values().map(|memory| 2 * memory.bytes())).sum()
     }
 }

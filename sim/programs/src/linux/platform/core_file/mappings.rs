@@ -24,7 +24,7 @@ pub(super) struct Mapping {
 }
 
 /// Returns whether the name of a file in `/proc` leads to it. That of one of the node's own files does not.
-pub(super) fn is_host_file(name: &str) -> bool {
+pub(in crate::linux::platform) fn is_host_file(name: &str) -> bool {
     name.starts_with('/') && !name.ends_with(" (deleted)")
 }
 

@@ -8,4 +8,4 @@ mod notes;
 mod writer;
 
 pub(crate) use self::notes::{CoreProcess, CoreThread, FatalSignal};
-pub(super) use self::writer::write_core;
+pub(super) use self::{mappings::is_host_file, writer::write_core};
