@@ -150,6 +150,13 @@ impl Search<'_> {
     fn try_guesses(&mut self, guesses: &[Trigger], max_passes: u64) -> Result<Option<Trail>, Halt> {
         self.cursor.seek(&self.anchor)?;
         let mut triggers = Vec::from_iter(self.goal.into_iter().chain(guesses.iter().copied()));
+
+        // A guess that has run is the start of an instruction, so it can take an `int3`, unless the program rewrites that code.
+        let kind = if let Some(Trigger::Probe(_)) = self.goal {
+            Trigger::Probe
+        } else {
+            Trigger::Breakpoint
+        };
         let mut passes = BTreeMap::new();
         let mut last = None;
         while let Some(arrival) = self.cursor.resume(&triggers)?
@@ -159,7 +166,7 @@ impl Search<'_> {
 
             let count = passes.entry(arrival.instruction).or_insert(0);
             *count += 1;
-            last = arrival.first_of(guesses).map(|guess| Leg::Hits(guess, *count));
+            last = Some(Leg::Hits(kind(arrival.instruction), *count));
             if *count == max_passes {
                 triggers.retain(|trigger| !arrival.meets(*trigger));
             }

@@ -257,7 +257,7 @@ impl Tracee {
 impl Tracee {
     /// Returns the code of its process, whose program has this path. The runtime's libraries are analyzed only on request.
     pub(crate) fn code_map(&self, executable: &str, has_runtime: bool) -> CodeMap {
-        self.session.ask(
+        self.session.peek(
             (self.handle, executable.to_owned(), has_runtime),
             |real, (handle, executable, has_runtime)| {
                 read_code_map(&real.memories, real.threads[handle].leader, executable, *has_runtime)
@@ -411,7 +411,10 @@ impl Tracee {
     }
 
     fn proc_file(&self, read: fn(&LiveThread) -> Option<String>) -> Option<String> {
-        let text = self.ask(read, |thread, read| read(thread))?;
+        // A snapshot's copy may list one mapping in several parts, so this must not be repeated and compared.
+        let text = self
+            .session
+            .peek((self.handle, read), |real, (handle, read)| read(&real.threads[handle]))?;
         self.session.charge(text.len());
         Some(text)
     }

@@ -194,6 +194,18 @@ fn hardware_breakpoint_holds_in_rewritten_code() {
     from_line(&directory, "generated", "for (total = 0;", dialog);
 }
 
+/// A heap that grows stays one mapping, but not in the fork that a snapshot is.
+#[test]
+fn playback_from_a_snapshot_gets_the_recorded_list_of_mappings() {
+    let Some(directory) = with_tour("cc") else { return };
+    let dialog = "
+        (gdb) reverse-stepi
+        (gdb) reverse-stepi
+        (gdb) continue
+        has exited with code 0";
+    from_line(&directory, "mappings", "sbrk(8192)", dialog);
+}
+
 #[test]
 fn pending_breakpoint_stops_in_a_library_that_loads_later() {
     let Some(directory) = with_tour("cc") else { return };

@@ -1,6 +1,7 @@
 // A program with one scene for each thing that a user of gdb expects. Its argument names the scene.
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <string.h>
@@ -130,6 +131,13 @@ static void generated(void) {
     }
 }
 
+static void mappings(void) {
+    memset(sbrk(4096), 1, 1);
+    for (int call = 0; call < 2; call++) getppid();
+    memset(sbrk(8192), 1, 8192);
+    read(open("/proc/self/maps", O_RDONLY), page, sizeof page);
+}
+
 int main(int count, char **words) {
     sem_init(&named, 0, 0);
     sem_init(&released, 0, 0);
@@ -141,6 +149,7 @@ int main(int count, char **words) {
     if (!strcmp(words[1], "spin")) spin();
     if (!strcmp(words[1], "crash")) crash();
     if (!strcmp(words[1], "generated")) generated();
+    if (!strcmp(words[1], "mappings")) mappings();
     if (!strcmp(words[1], "endless")) endless();
     return 0;
 }
