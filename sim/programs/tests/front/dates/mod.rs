@@ -186,7 +186,9 @@ fn commands_and_stalls_of_a_failing_search_carry_its_date() {
         Vec::from_iter(report.lines().filter_map(|line| line.split_once("with: orrery-sim ")));
     assert!(!commands.is_empty(), "{report}");
     for (_, command) in commands {
-        assert_eq!(run_on(&directory, "2031-01-01", command).exits_with(1).stdout, "2030-01-31\n");
+        // The debugger starts after the run, and prints more.
+        let command = command.replace("--gdb ", "");
+        assert_eq!(run_on(&directory, "2031-01-01", &command).exits_with(1).stdout, "2030-01-31\n");
     }
 }
 
