@@ -78,7 +78,9 @@ cat "$reports/verdict.txt"
 echo "::$token::"
 
 # Without a verdict, the end of the log has the error. Indented, either is plain text in Markdown.
-[ -s "$reports/verdict.txt" ] || tail -n 20 "$reports/log.txt" >"$reports/verdict.txt"
+if [ "$code" = 2 ] || [ ! -s "$reports/verdict.txt" ]; then
+    tail -n 20 "$reports/log.txt" >>"$reports/verdict.txt"
+fi
 sed 's/^/    /' "$reports/verdict.txt" >>"$GITHUB_STEP_SUMMARY"
 
 if [ -n "$INPUT_FILE" ]; then

@@ -145,6 +145,12 @@ pub mod arguments {
     };
 }
 
+/// The rule by which a command decides its verdict.
+#[doc(hidden)]
+pub mod conclusion {
+    pub use crate::util::conclusion::Conclusion;
+}
+
 /// The interface to the crate `programs`.
 #[doc(hidden)]
 pub mod guest {

@@ -150,6 +150,8 @@ pub enum Annotation {
         /// The reason.
         reason: String,
     },
+    /// The fault that the [`Annotation::Omission`] after it describes.
+    OmittedFault(PlannedKind),
 }
 
 impl Annotation {

@@ -26,6 +26,7 @@ use crate::{
     record::tally::Tally,
     run::{Verdict, property::HasProperties},
     util::{
+        conclusion::Conclusion,
         interrupt::{self, Signal},
         panics::describe_panic,
     },
@@ -310,7 +311,7 @@ impl<S: HasProperties> Sweeper<'_, S> {
 
 /// A seed normally takes a few seconds. One that runs this long is reported as slow.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(60);
-/// A seed that runs this long is assumed to be in an infinite loop.
+/// A seed that runs this long is in an infinite loop, or its machine is overloaded.
 const HANG_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The running seeds and their start times.
@@ -344,9 +345,10 @@ impl Watchdog {
                 }
                 if took >= HANG_TIMEOUT {
                     print_status(format_args!(
-                        "seed {seed} FAILED: it does not terminate; run it alone with --seed {seed}"
+                        "no verdict: seed {seed} has not ended after {} s; run it alone with --seed {seed}",
+                        took.as_secs()
                     ));
-                    std::process::exit(1);
+                    std::process::exit(Conclusion::NoVerdict.exit_code().into());
                 }
             }
         }

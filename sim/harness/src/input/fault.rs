@@ -32,6 +32,7 @@ pub struct Fault {
     derive(PartialOrd, Ord, Hash, VariantArray),
     doc = "A kind of fault, without its parameters."
 )]
+#[serde(deny_unknown_fields)]
 pub enum FaultKind {
     /// Power failure of these nodes, which lose unsynced data. They restart when the fault ends.
     Crash(Vec<u32>),

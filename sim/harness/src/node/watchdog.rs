@@ -66,6 +66,11 @@ pub(crate) struct FatalStep {
 }
 
 impl FatalStep {
+    /// Returns the node, if its step has only exceeded the timeout.
+    pub(crate) fn late_node(&self) -> Option<u32> {
+        (self.activity == Activity::Step && self.panic.is_none()).then_some(self.node)
+    }
+
     pub(crate) fn violation(&self) -> Violation {
         let node = self.node;
         let subject = match self.activity {

@@ -46,7 +46,7 @@ use crate::{
     verdict::{
         escapes::{NOT_CHECKED, count_final_gap},
         explanations,
-        failure::{Failure, Output},
+        failure::{Failure, Output, invalid},
         futility, omissions, outcomes, role_faults,
     },
 };
@@ -133,8 +133,19 @@ impl Runner {
     fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
         let Hung { input: origin, step, .. } = hung;
         let seed = origin.seed;
+        let names = origin.plan.cluster.node_names();
+
+        // The supervisor finds an endless program by its calls and its CPU time. Real time shows only that the host is slow.
+        if let Some(node) = step.late_node().filter(|_| checks.has_programs()) {
+            let cause = format!(
+                "there is no verdict, because a step of n{node} took longer than `step_timeout` in real time; \
+                 raise that limit, or run fewer jobs on this machine"
+            );
+            return Box::new(Failure { seed, ..*invalid(with_node_names(&cause, &names)) });
+        }
+
         let mut violation = step.violation();
-        violation.what = with_node_names(&violation.what, &origin.plan.cluster.node_names());
+        violation.what = with_node_names(&violation.what, &names);
         if step.activity == Activity::Callback {
             // A story needs the callbacks too.
             let replay = seed.map(|seed| output.seed_command(seed));

@@ -16,7 +16,7 @@ use crate::{
 
 /// Simulates the system under faults, and checks it. Without a command, runs a sweep.
 ///
-/// Exits with 0 if the checks pass, 1 if one fails, 2 on invalid usage, and 130 or 143 if SIGINT or SIGTERM ends it first.
+/// Exits with 0 if the checks pass, 1 if one fails, 2 if there is no verdict, and 130 or 143 if SIGINT or SIGTERM ends it first.
 #[derive(Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -33,7 +33,7 @@ struct Cli {
     /// Also print every counter, and every event in a story of programs.
     #[arg(long, short, global = true)]
     verbose: bool,
-    /// Start the clocks of programs on this day in UTC [default: as the program sets it, or tomorrow, but 2023-11-14 with --seed].
+    /// Start the clocks of programs on this day in UTC [default: as the program sets it, or tomorrow].
     #[arg(long, global = true, value_name = "YYYY-MM-DD")]
     date: Option<Date>,
 }
@@ -116,7 +116,7 @@ pub struct SweepArgs {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
     pub seeds: Option<u64>,
     /// The first seed.
-    #[arg(long, value_name = "SEED", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
+    #[arg(long, visible_alias = "seed", value_name = "SEED", default_value_t = 0, value_parser = clap::value_parser!(u64).range(..=u64::MAX / 2))]
     pub(super) from: u64,
     /// Number of seeds to run in parallel [default: the number of cores].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]

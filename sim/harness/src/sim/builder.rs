@@ -144,8 +144,7 @@ impl<N: Node> Sim<N> {
     /// Sets the day on which the clocks of a cluster with programs start. Seeds draw the time of day, and a scenario records both.
     /// It is an error in a cluster without programs.
     ///
-    /// Default: the date in `ORRERY_SIM_DATE`, or else [tomorrow](Date::tomorrow). A seed that is named without any date, by
-    /// `HARNESS_SEED` or `--seed`, starts on 14 November 2023 at 22:13:20 UTC.
+    /// Default: the date in `ORRERY_SIM_DATE`, or else [tomorrow](Date::tomorrow).
     pub fn date(mut self, date: Date) -> Self {
         self.inner.settings.date = Some(date);
         self

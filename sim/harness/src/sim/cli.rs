@@ -1,6 +1,6 @@
 //! The command line of a simulation: `sweep`, `replay`, `shrink`, `merge` and `doctor`.
 
-use std::{process::ExitCode, time::Instant};
+use std::{fs, path::Path, process::ExitCode, time::Instant};
 
 use serde_json::json;
 
@@ -11,6 +11,7 @@ use super::{
     progress::Progress,
     regressions::Regressions,
     rehearsal::diagnosis,
+    shards::with_seeds_run,
     simulation::Simulation,
     status_line::StatusLine,
     summary::Summary,
@@ -26,6 +27,7 @@ use crate::{
     record::live_status::LiveStatus,
     runner::Runner,
     util::{
+        conclusion::Conclusion,
         interrupt::{self, Signal},
         text,
     },
@@ -59,8 +61,10 @@ impl Simulation {
         let is_json = invocation.json;
         let junit = invocation.sweep().and_then(|args| args.junit.clone());
         let began = Instant::now();
-        let result = self
-            .choose_date(&mut invocation)
+        let result = junit
+            .as_deref()
+            .map_or(Ok(()), clear_report)
+            .and_then(|()| self.choose_date(&mut invocation))
             .and_then(|()| self.prepare_page(&invocation))
             .and_then(|()| self.prepare_and_execute(invocation));
         let mut outcome = result.unwrap_or_else(Outcome::Failed);
@@ -134,13 +138,14 @@ impl Simulation {
             }
             Command::Doctor => {
                 let summary = self.examine(runner)?;
-                let mut json = report::json(&summary.swept, &[], "the cluster serves and repeats");
+                let conclusion = Conclusion::Passed;
+                let mut json = report::json(&summary.swept, &[], conclusion.name_for_properties());
                 json["not_checked"] = json!(summary.not_checked);
 
                 let usage = self.checks.cpu_time.usage();
                 json["costs"] = costs::json(&usage);
                 let text = diagnosis(&summary, &self.settings.steering, &usage);
-                Ok(Outcome::Printed(Printed { text, json, passed: true }))
+                Ok(Outcome::Printed(Printed { text, json, conclusion }))
             }
             Command::Shrink(source) => self.shrink_command(runner, source, invocation),
             Command::Merge { files } => self.merge_command(runner, files, invocation),
@@ -195,17 +200,21 @@ impl Simulation {
         invocation: &Invocation,
     ) -> Result<Outcome, Box<Failure>> {
         let regressions = self.regressions_with_page(runner)?;
-        let state = self.sweep_with_progress(runner, &self.entire_sweep(args), None)?;
+
+        // The retries of the regressions have had at most half of the time.
+        let mut sim = self.clone();
+        sim.time_limit = self.time_limit.map(|limit| limit - regressions.retry_time.min(limit / 2));
+        let state = sim.sweep_with_progress(runner, &self.entire_sweep(args), None)?;
 
         let has_failure = !regressions.failures.is_empty() || !state.swept.failed.is_empty();
         if let Some(signal) = state.interrupted_by.filter(|_| !has_failure) {
-            let interruption =
-                self.interrupted_sweep(signal, state, &regressions, args, invocation);
+            let interruption = sim.interrupted_sweep(signal, state, &regressions, args, invocation);
             return Ok(self.report_interruption(runner, interruption));
         }
 
         let summary = self.conclude(runner, state.swept, &regressions, invocation)?;
-        Ok(Outcome::Printed(self.printed_pass(&summary, invocation)))
+        let pass = Outcome::Printed(self.printed_pass(&summary, invocation));
+        Ok(with_seeds_run(pass, summary.swept.seeds, args.seeds.unwrap_or(0)))
     }
 
     #[cfg_attr(feature = "lazy-engine", inline)]
@@ -283,7 +292,7 @@ impl Simulation {
             self.output.remove_stale_checkpoints(invocation.began);
         }
 
-        let checked = seeds.and_then(|()| self.check_coverage(&swept));
+        let checked = seeds.and_then(|()| self.check_completeness(&swept, regressions));
         let summary = self.summary(regressions, swept);
         self.write_page(runner, &summary, checked.as_ref().err().map(AsRef::as_ref));
         checked.map(|()| summary)
@@ -291,7 +300,8 @@ impl Simulation {
 
     /// Formats a pass. If the command is verbose, the table of all counters comes first, and nothing is left out.
     pub(super) fn printed_pass(&self, summary: &Summary, invocation: &Invocation) -> Printed {
-        let mut json = report::json(&summary.swept, &[], "all properties held");
+        let conclusion = Conclusion::Passed;
+        let mut json = report::json(&summary.swept, &[], conclusion.name_for_properties());
         json["not_checked"] = json!(summary.not_checked);
         let faults = role_faults::by_role(&summary.swept.tally);
         if !faults.is_empty() {
@@ -305,7 +315,7 @@ impl Simulation {
         } else {
             summary.abridged()
         };
-        Printed { text, json, passed: true }
+        Printed { text, json, conclusion }
     }
 
     /// Replays the regressions. If one fails, the page of the sweep has only that.
@@ -336,4 +346,14 @@ impl Simulation {
             }
         }
     }
+}
+
+/// Checks that a report can be written, and removes that of an earlier sweep, which a killed one would leave standing.
+fn clear_report(path: &Path) -> Result<(), Box<Failure>> {
+    // A link, a pipe or a device is written only once.
+    if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Ok(());
+    }
+    failure::write(path, "")?;
+    fs::remove_file(path).map_err(invalid)
 }

@@ -4,12 +4,13 @@ use super::simulation::Simulation;
 use crate::{
     explore::sweep::SweepResult,
     node::task::{Task, TaskKind},
-    record::tally::Tally,
+    record::tally::{Tally, Topic},
     util::text::count,
     verdict::{
         failure::{Failure, invalid},
         outcomes,
     },
+    workload::{LINEARIZABILITY, UNDECIDED},
 };
 
 /// The maximum number of assertions that a failure names.
@@ -86,20 +87,54 @@ impl Simulation {
         Err(Failure::new("coverage", message))
     }
 
+    /// Withholds the verdict if the description of the test has a part that no run can have.
+    pub(super) fn check_omissions(&self) -> Result<(), Box<Failure>> {
+        if self.omissions.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "nothing has failed, but there is no verdict, because:\n  {}",
+            self.omissions.join("\n  ")
+        )))
+    }
+
+    /// Withholds the verdict if no run has had an action, a fault that the file turns on, or a decided history. A single run may
+    /// lack each of these.
+    pub(super) fn check_optional_parts(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+        let tally = &swept.tally;
+        let seeds = count(swept.seeds, "seed");
+        let no_verdict = |cause| Err(invalid(format!("there is no verdict, because {cause}")));
+
+        let mut actions = self.checks.tasks().filter(is_action).map(Task::label);
+        if let Some(label) = actions.find(|label| !has_run(label, tally)) {
+            return no_verdict(format!("the {label} never ran in {seeds}; run more"));
+        }
+
+        let mut enabled = self.settings.enabled_faults.iter().map(|fault| fault.name());
+        if self.checks.is_from_file
+            && let Some(name) = enabled.find(|name| tally.count(Topic::Fault, name) == 0)
+        {
+            return no_verdict(format!(
+                "the fault {name:?} never struck in {seeds}; run more, or remove it from `faults.with`"
+            ));
+        }
+
+        let has_decided = tally.checks().any(|(name, _)| name == LINEARIZABILITY);
+        if tally.count(Topic::Event, UNDECIDED) > 0 && !has_decided {
+            return no_verdict(format!(
+                "the checker has decided no history in {seeds}; raise `linearizability_budget`"
+            ));
+        }
+        Ok(())
+    }
+
     /// Describes what the user's own operations and tasks leave unchecked.
-    pub(super) fn gaps_of_programs(&self, tally: &Tally) -> Vec<String> {
+    pub(super) fn gaps_of_programs(&self) -> Vec<String> {
         let mut gaps = Vec::new();
         let spec = self.checks.spec();
         if !spec.own_operations.is_empty() && self.checks.tasks().all(|task| is_action(&task)) {
             gaps.push("the results of the operations, unless the client or an assertion checks them (`[[check]]`)".into());
         }
-
-        let actions = self.checks.tasks().filter(is_action).map(Task::label);
-        gaps.extend(
-            actions
-                .filter(|label| !has_run(label, tally))
-                .map(|label| format!("the {label}, which never ran")),
-        );
         gaps
     }
 }

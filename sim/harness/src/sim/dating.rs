@@ -16,14 +16,6 @@ use crate::{
     verdict::failure::{self, Failure, invalid},
 };
 
-/// The date of a command that has been given none.
-#[derive(Clone, Copy)]
-pub(super) enum DefaultDate {
-    Tomorrow,
-    /// A seed that is named without a date means the run that it has in every release.
-    Undated,
-}
-
 /// Returns the date of a scenario file, which may be that of another cluster. The command that parses it reports any mistake.
 fn date_of_scenario(path: &Path) -> Option<Date> {
     let text = failure::read_text(path).ok()?;
@@ -33,7 +25,7 @@ fn date_of_scenario(path: &Path) -> Option<Date> {
 
 impl Simulation {
     /// Returns a copy that has its date.
-    pub(super) fn dated(&self, default: DefaultDate) -> Result<Self, Box<Failure>> {
+    pub(super) fn dated(&self) -> Result<Self, Box<Failure>> {
         let mut sim = self.clone();
         if !sim.checks.has_programs() {
             return Ok(sim);
@@ -41,10 +33,7 @@ impl Simulation {
 
         if sim.settings.date.is_none() {
             let pinned = Date::from_environment().map_err(invalid)?;
-            sim.settings.date = match default {
-                DefaultDate::Tomorrow => pinned.or_else(|| Some(Date::tomorrow())),
-                DefaultDate::Undated => pinned,
-            };
+            sim.settings.date = Some(pinned.unwrap_or_else(Date::tomorrow));
         }
         sim.output.date = sim.settings.date;
         Ok(sim)
@@ -66,8 +55,7 @@ impl Simulation {
         }
 
         sim.settings.date = self.given_date(invocation);
-        let names_seed = matches!(invocation.command, Command::Replay(_) | Command::Shrink(_));
-        sim.dated(if names_seed { DefaultDate::Undated } else { DefaultDate::Tomorrow })
+        sim.dated()
     }
 
     /// Chooses the date of a command, and adds it to the words that run the command again.
@@ -83,14 +71,7 @@ impl Simulation {
 
         let given = self.given_date(invocation);
         *self = self.dated_for(invocation)?;
-        let Some(date) = self.output.date else {
-            if self.checks.has_programs() {
-                print_stderr(
-                    "Without --date, a seed starts on 14 November 2023. To repeat one of a search, add the date that it has printed.",
-                );
-            }
-            return Ok(());
-        };
+        let Some(date) = self.output.date else { return Ok(()) };
 
         let is_shard = invocation.sweep().is_some_and(|args| args.shard.is_some());
         if is_shard && given.is_none() && matches!(Date::from_environment(), Ok(None)) {

@@ -2,54 +2,53 @@
 
 use std::time::Duration;
 
-use crate::{node::checks::CONFIGURATION, util::markup::escaped, verdict::failure::Failure};
+use crate::util::{conclusion::Conclusion, markup::escaped};
 
 /// The elements of a test without a verdict, and of one that has failed.
 const ERROR: &str = "error";
 const FAILURE: &str = "failure";
 
-/// Formats a suite of one test, with the text of its pass or its failure.
-pub(super) fn report(name: &str, result: Result<&str, &Failure>, duration: Duration) -> String {
-    let failure = match result {
-        Ok(summary) => {
-            let body = format!("<system-out>{}</system-out>", escaped(summary));
-            return suite(name, None, &body, duration);
-        }
-        Err(failure) => failure,
-    };
-
-    let property = failure.violation.property;
-    let element = if property == CONFIGURATION { ERROR } else { FAILURE };
-    let body = problem(element, property, &failure.violation.what, &failure.to_string());
-    suite(name, Some(element), &body, duration)
+/// A sweep as one test.
+pub(super) struct Case<'a> {
+    pub(super) name: &'a str,
+    pub(super) conclusion: Conclusion,
+    /// The type and the message of its problem, unless it has passed.
+    pub(super) kind: &'a str,
+    pub(super) message: &'a str,
+    pub(super) text: &'a str,
+    pub(super) duration: Duration,
 }
 
-/// Formats a suite of one test that a signal has kept from its verdict. The first line of `text` says so.
-pub(super) fn interrupted(name: &str, text: &str, duration: Duration) -> String {
-    suite(name, Some(ERROR), &problem(ERROR, "interrupted", text, text), duration)
-}
+impl Case<'_> {
+    /// Formats the suite that has only this test.
+    pub(super) fn report(&self) -> String {
+        let problem = match self.conclusion {
+            Conclusion::Passed => None,
+            Conclusion::Failed => Some(FAILURE),
+            Conclusion::NoVerdict | Conclusion::Interrupted(_) => Some(ERROR),
+        };
 
-fn problem(element: &str, kind: &str, message: &str, text: &str) -> String {
-    format!(
-        "<{element} type=\"{}\" message=\"{}\">{}</{element}>",
-        escaped(kind),
-        escaped(message.lines().next().unwrap_or_default()),
-        escaped(text)
-    )
-}
+        let text = escaped(self.text);
+        let body = match problem {
+            None => format!("<system-out>{text}</system-out>"),
+            Some(element) => format!(
+                "<{element} type=\"{}\" message=\"{}\">{text}</{element}>",
+                escaped(self.kind),
+                escaped(self.message.lines().next().unwrap_or_default()),
+            ),
+        };
 
-/// `problem` is the element in the test's `body`, unless it has passed.
-fn suite(name: &str, problem: Option<&str>, body: &str, duration: Duration) -> String {
-    let name = escaped(name);
-    let errors = u8::from(problem == Some(ERROR));
-    let failures = u8::from(problem == Some(FAILURE));
-    let seconds = duration.as_secs_f64();
-    format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
-         <testsuite name=\"{name}\" tests=\"1\" failures=\"{failures}\" errors=\"{errors}\" time=\"{seconds:.3}\">\n\
-         <testcase name=\"sweep\" classname=\"{name}\" time=\"{seconds:.3}\">{body}</testcase>\n\
-         </testsuite>\n"
-    )
+        let name = escaped(self.name);
+        let errors = u8::from(problem == Some(ERROR));
+        let failures = u8::from(problem == Some(FAILURE));
+        let seconds = self.duration.as_secs_f64();
+        format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+             <testsuite name=\"{name}\" tests=\"1\" failures=\"{failures}\" errors=\"{errors}\" time=\"{seconds:.3}\">\n\
+             <testcase name=\"sweep\" classname=\"{name}\" time=\"{seconds:.3}\">{body}</testcase>\n\
+             </testsuite>\n"
+        )
+    }
 }
 
 #[cfg(test)]
@@ -58,8 +57,16 @@ mod tests {
 
     #[test]
     fn text_of_a_failure_stays_text() {
-        let failure = Failure::new("exit", "</failure> & \"\u{1b}[0m\"");
-        let xml = report("a<b", Err(&failure), Duration::ZERO);
+        let text = "</failure> & \"\u{1b}[0m\"";
+        let case = Case {
+            name: "a<b",
+            conclusion: Conclusion::Failed,
+            kind: "exit",
+            message: text,
+            text,
+            duration: Duration::ZERO,
+        };
+        let xml = case.report();
 
         assert!(xml.contains(r#"message="&lt;/failure&gt; &amp; &quot;\u{1b}[0m&quot;""#), "{xml}");
         assert!(

@@ -22,6 +22,7 @@ mod progress;
 mod regressions;
 mod rehearsal;
 mod replay;
+mod retries;
 pub(crate) mod role;
 mod screen;
 mod search;
@@ -36,7 +37,7 @@ mod unchecked;
 
 use std::{ffi::OsString, marker::PhantomData, path::Path, process::ExitCode};
 
-use self::{arguments::Invocation, dating::DefaultDate, simulation::Simulation, summary::Summary};
+use self::{arguments::Invocation, simulation::Simulation, summary::Summary};
 use crate::{node::interface::Node, verdict::failure::Failure};
 
 /// A test that runs a cluster of the node type `N` many times, under random faults, and checks each run.
@@ -142,10 +143,11 @@ impl<N: Node> Sim<N> {
     /// Fails if the cluster does not start, serve or repeat.
     pub fn doctor(&self) -> Result<Summary, Box<Failure>> {
         self.inner.validate()?;
-        self.inner.dated(DefaultDate::Tomorrow)?.policy().rehearsed()?.guard(Simulation::examine)
+        self.inner.dated()?.policy().rehearsed()?.guard(Simulation::examine)
     }
 
-    /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story.
+    /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story. That ends with the parts
+    /// of the scenario that did not happen, if any. [`run`](Self::run) and the command `replay` accept no such run as a pass.
     ///
     /// # Errors
     ///
@@ -158,7 +160,7 @@ impl<N: Node> Sim<N> {
 /// The command line.
 impl<N: Node> Sim<N> {
     /// Runs the simulation as a program, with the commands `sweep` (the default), `replay`, `shrink`, `merge` and
-    /// `doctor`. Return the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 on invalid usage.
+    /// `doctor`. Return the result from `main`: it is 0 if the checks pass, 1 if one fails, and 2 if there is no verdict.
     ///
     /// Its flags replace the `HARNESS_` environment variables, which it does not read.
     ///
@@ -224,6 +226,13 @@ impl<N: Node> Sim<N> {
     #[doc(hidden)]
     pub fn with_mistake(mut self, mistake: String) -> Self {
         self.inner.mistake = Some(mistake);
+        self
+    }
+
+    /// Declares that the runs lack something that the user has asked for. A failure stands, but a search cannot pass.
+    #[doc(hidden)]
+    pub fn with_omissions(mut self, reasons: Vec<String>) -> Self {
+        self.inner.omissions.extend(reasons);
         self
     }
 

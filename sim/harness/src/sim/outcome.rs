@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::{debugging::PendingSession, junit, simulation::Simulation, summary::Summary};
 use crate::{
     explore::report,
-    node::checks::CONFIGURATION,
     util::{
+        conclusion::Conclusion,
         interrupt::{self, Signal},
         text::{self, count},
     },
@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Printed {
     pub(super) text: String,
     pub(super) json: Value,
-    pub(super) passed: bool,
+    pub(super) conclusion: Conclusion,
 }
 
 pub(super) enum Outcome {
@@ -27,7 +27,7 @@ pub(super) enum Outcome {
     /// A failed check, or a mistake in the options.
     Failed(Box<Failure>),
     Interrupted(Box<Interruption>),
-    /// The outcome of shards that have run fewer seeds than their sweep has, because their time has ended.
+    /// The outcome of a sweep or of shards that have run fewer seeds than they may, because their time has ended.
     OutOfTime {
         outcome: Box<Outcome>,
         ran: u64,
@@ -63,6 +63,10 @@ impl Interruption {
         Self { signal, summary, next_command: with_flags(words, &[]) }
     }
 
+    pub(super) fn conclusion(&self) -> Conclusion {
+        Conclusion::of(false, false, Some(self.signal))
+    }
+
     pub(super) fn headline(&self) -> String {
         let seeds = count(self.summary.swept.seeds, "seed");
         format!("INTERRUPTED by {} after {seeds}, so there is no verdict", self.signal)
@@ -85,7 +89,7 @@ impl Interruption {
     }
 
     fn json(&self) -> Value {
-        let mut json = report::json(&self.summary.swept, &[], "interrupted");
+        let mut json = report::json(&self.summary.swept, &[], self.conclusion().name());
         json["not_checked"] = json!(self.summary.not_checked);
         json["signal"] = json!(self.signal.to_string());
         json["continue"] = json!(self.next_command);
@@ -97,7 +101,6 @@ impl Interruption {
 struct Rendered {
     text: String,
     json: Value,
-    exit_code: u8,
 }
 
 impl Rendered {
@@ -117,17 +120,33 @@ impl Outcome {
         }
     }
 
-    pub(super) fn junit(&self, name: &str, duration: Duration) -> String {
+    /// Returns the verdict, from which the exit code and every form of output take theirs.
+    fn conclusion(&self) -> Conclusion {
         match self {
-            Self::Printed(printed) => junit::report(name, Ok(&printed.text), duration),
-            Self::Failed(failure) => junit::report(name, Err(failure), duration),
-            Self::Interrupted(interruption) => {
-                junit::interrupted(name, &interruption.text(), duration)
-            }
+            Self::Printed(printed) => printed.conclusion,
+            Self::Failed(failure) => failure.conclusion(),
+            Self::Interrupted(interruption) => interruption.conclusion(),
             Self::OutOfTime { outcome, .. } | Self::Debugged { outcome, .. } => {
-                outcome.junit(name, duration)
+                outcome.conclusion()
             }
         }
+    }
+
+    pub(super) fn junit(&self, name: &str, duration: Duration) -> String {
+        let conclusion = self.conclusion();
+        let (kind, message, text) = match self {
+            Self::Printed(Printed { text, .. }) => (conclusion.name(), text.clone(), text.clone()),
+            Self::Failed(failure) => {
+                (failure.violation.property, failure.violation.what.clone(), failure.to_string())
+            }
+            Self::Interrupted(interruption) => {
+                (conclusion.name(), interruption.headline(), interruption.text())
+            }
+            Self::OutOfTime { outcome, .. } | Self::Debugged { outcome, .. } => {
+                return outcome.junit(name, duration);
+            }
+        };
+        junit::Case { name, conclusion, kind, message: &message, text: &text, duration }.report()
     }
 }
 
@@ -137,14 +156,13 @@ impl Simulation {
         // A saved failure has a date of its own.
         let is_saved = |failure: &Failure| failure.seed.is_none() && failure.scenario.is_some();
         let is_of_seeds = !matches!(&outcome, Outcome::Failed(failure) if is_saved(failure));
+        let conclusion = outcome.conclusion();
         let mut rendered = match self.render(outcome) {
             Ok(rendered) => rendered,
-            Err(error) => {
-                text::print_stderr(&format!("error: {error}"));
-                return ExitCode::from(2);
-            }
+            Err(error) => return print_error(&error, is_json),
         };
 
+        rendered.json["verdict"] = json!(conclusion.name_for_properties());
         if let Some(date) = self.output.date.filter(|_| is_of_seeds) {
             rendered.add_line(&format!("date      {date}"));
             rendered.json["date"] = json!(date);
@@ -157,26 +175,22 @@ impl Simulation {
         // Ctrl-C also ends the reader of a pipe.
         let output = if is_json { format!("{:#}", rendered.json) } else { rendered.text };
         if text::print(&output).is_err() && interrupt::received().is_none() {
-            return ExitCode::from(2);
+            return Conclusion::NoVerdict.into();
         }
-        ExitCode::from(rendered.exit_code)
+        conclusion.into()
     }
 
     /// The error is a mistake in the options.
     fn render(&self, outcome: Outcome) -> Result<Rendered, String> {
         match outcome {
-            Outcome::Printed(Printed { text, json, passed }) => {
-                Ok(Rendered { text, json, exit_code: u8::from(!passed) })
-            }
-            Outcome::Failed(failure) if failure.violation.property == CONFIGURATION => {
+            Outcome::Printed(Printed { text, json, .. }) => Ok(Rendered { text, json }),
+            Outcome::Failed(failure) if failure.conclusion() == Conclusion::NoVerdict => {
                 Err(failure.violation.what)
             }
             Outcome::Failed(failure) => Ok(self.render_failure(&failure)),
-            Outcome::Interrupted(interruption) => Ok(Rendered {
-                text: interruption.text(),
-                json: interruption.json(),
-                exit_code: interruption.signal.exit_code(),
-            }),
+            Outcome::Interrupted(interruption) => {
+                Ok(Rendered { text: interruption.text(), json: interruption.json() })
+            }
             Outcome::Debugged { outcome, .. } => self.render(*outcome),
             Outcome::OutOfTime { outcome, ran, planned } => {
                 let line =
@@ -207,8 +221,19 @@ impl Simulation {
             json["signal"] = json!(signal.to_string());
             json["continue"] = json!((!commands.is_empty()).then(|| commands.join("; ")));
         }
-        Rendered { text, json, exit_code: 1 }
+        Rendered { text, json }
     }
+}
+
+/// Prints the reason why there is no verdict, and returns the exit code for that.
+fn print_error(error: &str, is_json: bool) -> ExitCode {
+    let conclusion = Conclusion::NoVerdict;
+    text::print_stderr(&format!("error: {error}"));
+    if is_json {
+        let json = json!({ "verdict": conclusion.name(), "error": error });
+        let _ = text::print(&format!("{json:#}"));
+    }
+    conclusion.into()
 }
 
 fn failure_json(failure: &Failure) -> Value {
@@ -216,7 +241,7 @@ fn failure_json(failure: &Failure) -> Value {
     let path =
         |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
     json!({
-        "verdict": "failed",
+        "verdict": failure.conclusion().name(),
         "seed": seed,
         "violation": { "property": violation.property, "also": violation.also, "what": violation.what, "key": violation.key },
         "scenario": path(scenario),
@@ -244,7 +269,9 @@ pub(super) fn replace_flags(words: &[OsString], flags: &[(&str, Option<String>)]
     let mut rest = options.iter();
     while let Some(word) = rest.next() {
         let name = word.split_once('=').map_or(word.as_str(), |(name, _)| name);
-        match flags.iter().find(|(flag, _)| *flag == name) {
+        // In a sweep, `--seed` is another name of `--from`.
+        match flags.iter().find(|(flag, _)| *flag == name || (*flag, name) == ("--from", "--seed"))
+        {
             // Its value is the next word.
             Some((_, Some(_))) if name == word => _ = rest.next(),
             Some(_) => {}

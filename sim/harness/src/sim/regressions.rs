@@ -1,28 +1,34 @@
 //! The replay of the saved regressions, which precedes a sweep.
+//!
+//! A regression whose plan no longer happens has not passed. That is usual after a fix, which moves the sites of a program. So the
+//! search makes up for each missing fault: by [retries](super::retries) of the same plan in which it does happen, or else by seeds
+//! that have enough faults of its kind.
 
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
-use super::simulation::Simulation;
+use super::{progress::Progress, simulation::Simulation};
 use crate::{
-    node::{checks::CONFIGURATION, scenario::Plan},
-    runner::{Runner, cancellation},
-    story::omissions,
+    explore::sweep::SweepResult,
+    input::{fault_table::FaultType, plan::PlannedKind},
+    node::checks::CONFIGURATION,
+    record::tally::Topic,
+    runner::cancellation,
+    story::omissions::{self, Omitted},
     util::{interrupt, text},
     verdict::{
         drift,
-        failure::{self, Failure},
+        failure::{self, Failure, invalid},
+        omissions::has_unknown_requests,
         outcomes,
     },
 };
 
-/// A regression of programs whose run is not the saved one must pass with other orders of threads too: as many as fit in this
-/// number of lines of the event log. Most lines are system calls, so they measure the cost without a clock.
-const BUDGET_LINES: usize = 500_000;
-const MIN_OTHER_ORDERS: usize = 8;
-const MAX_OTHER_ORDERS: usize = 64;
+/// The number of faults of its kind with which the seeds make up for one. The first few may all miss the work of the nodes.
+const MIN_SIMILAR_FAULTS: u64 = 10;
 
 /// The result of replaying the saved regressions.
 #[derive(Default)]
@@ -32,6 +38,73 @@ pub(super) struct Regressions {
     pub(super) failures: Vec<Failure>,
     /// The lines that the passes add under `not checked`.
     pub(super) gaps: Vec<String>,
+    /// The real time that their retries have taken.
+    pub(super) retry_time: Duration,
+    missing: Vec<MissingPart>,
+}
+
+/// A part of a regression that has happened neither in its replay nor in a retry.
+struct MissingPart {
+    path: PathBuf,
+    description: String,
+    /// The type of the faults that can make up for it. None can for a request that the test has lost.
+    substitute: Option<FaultType>,
+}
+
+/// The replay of one regression that has not failed.
+#[derive(Default)]
+struct Replayed {
+    gap: Option<String>,
+    retry_time: Duration,
+    missing: Vec<MissingPart>,
+}
+
+fn describe(part: &Omitted) -> String {
+    part.line().replace(text::TIED, " ")
+}
+
+/// Returns the type under which a sweep counts faults like this one.
+fn counted_type(kind: &PlannedKind) -> FaultType {
+    match kind {
+        PlannedKind::AtSite(fault) => fault.effect.into(),
+        _ => kind.fault_type(),
+    }
+}
+
+impl Regressions {
+    /// Withholds the verdict unless the seeds of a sweep have made up for all that the regressions still lack.
+    pub(super) fn check_made_up_for(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+        let mut lines = Vec::new();
+        for parts in self.missing.chunk_by(|one, next| one.path == next.path) {
+            let unmet = parts.iter().find_map(|part| {
+                let Some(fault) = part.substitute else {
+                    return Some((part, "Restore that request".to_owned()));
+                };
+                let similar = swept.tally.count(Topic::Fault, fault.name());
+                let remedy = format!(
+                    "Search longer, until the seeds have had {MIN_SIMILAR_FAULTS} such faults and not {similar}"
+                );
+                (similar < MIN_SIMILAR_FAULTS).then_some((part, remedy))
+            });
+
+            lines.extend(unmet.map(|(MissingPart { path, description, .. }, remedy)| {
+                format!(
+                    "\n  {}: {description}\n    {remedy}. If the failure is fixed and the file no longer applies, delete it.",
+                    path.display()
+                )
+            }));
+        }
+
+        if lines.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "nothing has failed in {}, but there is no verdict, because a part of {} did not happen:{}",
+            text::count(swept.seeds, "seed"),
+            text::count(lines.len(), "saved failure"),
+            lines.concat()
+        )))
+    }
 }
 
 impl Simulation {
@@ -52,92 +125,98 @@ impl Simulation {
         });
         paths.sort();
 
-        let mut failures = Vec::new();
-        let mut gaps = Vec::new();
-        let mut count = 0;
-        for path in &paths {
-            match self.replay_regression(path) {
+        let mut regressions = Regressions::default();
+        for (index, path) in paths.iter().enumerate() {
+            // The retries leave half of the time to the seeds, and share the rest.
+            let files_left = u32::try_from(paths.len() - index).unwrap_or(u32::MAX);
+            let time_for_retries = self
+                .time_limit
+                .map(|limit| (limit / 2).saturating_sub(regressions.retry_time) / files_left);
+
+            match self.replay_regression(path, time_for_retries) {
                 // The sweep that follows ends at once, and reports the signal.
                 _ if interrupt::received().is_some() => break,
-                Ok(unchecked) => gaps.extend(unchecked),
+                Ok(Replayed { gap, retry_time, missing }) => {
+                    regressions.gaps.extend(gap);
+                    regressions.retry_time += retry_time;
+                    regressions.missing.extend(missing);
+                }
                 Err(failure) if self.keeps_going && failure.violation.property != CONFIGURATION => {
-                    failures.push(*failure);
+                    regressions.failures.push(*failure);
                 }
                 Err(failure) => return Err(failure),
             }
-            count += 1;
+            regressions.count += 1;
         }
-        Ok(Regressions { count, failures, gaps })
+        Ok(regressions)
     }
 
-    /// Replays a regression, and returns what its pass leaves unchecked.
+    /// Replays a regression, and retries it unless that is known to be the saved run.
     #[cfg_attr(feature = "lazy-engine", inline)]
-    fn replay_regression(&self, path: &Path) -> Result<Vec<String>, Box<Failure>> {
+    fn replay_regression(
+        &self,
+        path: &Path,
+        time_for_retries: Option<Duration>,
+    ) -> Result<Replayed, Box<Failure>> {
         let plan = failure::read(path, &self.checks)?;
         let path = path.to_owned();
 
         self.guard(move |sim, runner| {
+            let name = path.display();
+            let progress = if sim.output.prints_progress {
+                Progress::new(None, format!("replaying {name}"), true)
+            } else {
+                Progress::hidden()
+            };
+
             let verdict = runner.cancellable(|| runner.run_repeatably(&plan))?;
             if interrupt::received().is_some() {
                 return Err(cancellation().into());
             }
             sim.output.report(&plan, &verdict, &path)?;
             if outcomes::known_failures(&verdict.tally) > 0 {
-                return Ok(vec![format!("{}, which ends in a known failure", path.display())]);
+                let gap = Some(format!("{name}, which ends in a known failure"));
+                return Ok(Replayed { gap, ..Replayed::default() });
             }
 
             let omitted = omissions::omitted(&verdict);
-            let mut gaps = Vec::from_iter(omitted.first().map(|first| {
-                let parts = text::count(omitted.len(), "part");
-                let first = first.line().replace(text::TIED, " ");
-                format!("{parts} of {} that did not happen, the first {first}", path.display())
-            }));
-            if !drift::is_inconclusive(&plan, &verdict) {
-                return Ok(gaps);
+            let mut replayed = Replayed::default();
+            let mut struck = Vec::new();
+            if drift::is_inconclusive(&plan, &verdict) {
+                let began = Instant::now();
+                let retries = sim.retries_of(&plan, &verdict, &path);
+                let result = retries.run(runner, time_for_retries, &progress)?;
+
+                replayed.retry_time = began.elapsed();
+                replayed.gap = Some(format!(
+                    "the exact run that {name} was saved from: {}, and a replay names what has changed",
+                    result.description
+                ));
+                struck = result.struck;
             }
 
-            let lines = verdict.text.as_deref().unwrap_or_default().lines().count().max(1);
-            let orders = (BUDGET_LINES / lines).clamp(MIN_OTHER_ORDERS, MAX_OTHER_ORDERS);
-            sim.try_other_orders(runner, &plan, &path, orders)?;
-            gaps.push(format!(
-                "the exact run that {} was saved from: its plan passes with {} orders of threads, and a replay names what has changed",
-                path.display(),
-                orders + 1
-            ));
-            Ok(gaps)
+            // A request that the test has lost comes first. Other work only follows from the faults, and the sweep must show
+            // each operation and action anyway.
+            let missing = |part: &Omitted, substitute| MissingPart {
+                path: path.clone(),
+                description: describe(part),
+                substitute,
+            };
+            let lost = omitted.first().filter(|_| has_unknown_requests(&plan));
+            replayed.missing.extend(lost.map(|part| missing(part, None)));
+            for part in &omitted {
+                let fault = part.fault.as_ref().filter(|kind| !struck.contains(kind));
+                replayed.missing.extend(fault.map(|kind| missing(part, Some(counted_type(kind)))));
+            }
+
+            if let Some(first) = omitted.first() {
+                replayed.gap = Some(format!(
+                    "the exact plan of {name}: other runs make up for {} that did not happen, the first {}",
+                    text::count(omitted.len(), "part"),
+                    describe(first)
+                ));
+            }
+            Ok(replayed)
         })
-    }
-
-    /// Runs the plan of the file `path` with other orders of threads. Saves and reports the first that fails.
-    #[cfg_attr(feature = "lazy-engine", inline)]
-    fn try_other_orders(
-        &self,
-        runner: &Runner,
-        saved: &Plan,
-        path: &Path,
-        orders: usize,
-    ) -> Result<(), Box<Failure>> {
-        for order in (0..).filter(|it| *it != saved.cluster.thread_order).take(orders) {
-            let mut plan = drift::unrecorded(saved);
-            plan.cluster.thread_order = order;
-            let verdict = runner.cancellable(|| runner.run(plan.clone(), None, false));
-            let Some(violation) = verdict.violation else { continue };
-            if violation.property == CONFIGURATION {
-                return Err(violation.into());
-            }
-
-            // The violation stands, even if a rerun passes.
-            let replayed = self.save_and_replay(runner, plan, &violation, &self.output.scratch());
-            let mut failure = replayed.err().unwrap_or_else(|| violation.into());
-            if let Some(story) = &mut failure.story {
-                let remark = format!(
-                    "{} passes, but is not fixed: this is its plan with another order of threads.",
-                    path.display()
-                );
-                story.push_str(&text::wrapped(&remark, text::width(), 2));
-            }
-            return Err(failure);
-        }
-        Ok(())
     }
 }

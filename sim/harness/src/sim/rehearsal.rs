@@ -124,6 +124,7 @@ impl Simulation {
         })?;
 
         check_successes(&swept.tally)?;
+        self.check_omissions()?;
 
         let reported = gaps::reported(&swept.tally, &self.checks.roles);
         Ok(Summary::new(0, swept, reported.into_iter().map(|gap| gap.text).collect()))

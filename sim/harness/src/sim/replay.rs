@@ -32,7 +32,10 @@ use crate::{
         self, omissions,
         timeline::{self, Moment},
     },
-    util::text::{self, count, ms},
+    util::{
+        conclusion::Conclusion,
+        text::{self, count, ms},
+    },
     verdict::{
         drift,
         failure::{self, Failure, invalid},
@@ -60,12 +63,24 @@ impl Simulation {
         let mut text =
             traced.map_or_else(String::new, |nodes| calls_of(&nodes, &topology.names(), log));
         let mut json = story::json::<Adapter>(plan, &verdict);
-        json["omissions"] = json!(omissions::omitted(&verdict));
+        let omitted = omissions::omitted(&verdict);
+        json["omissions"] = json!(omitted);
+
+        // A file asks for each of its parts. A seed asks only for its run, and draws faults that may find no occasion.
+        let is_complete = file.is_none() || omitted.is_empty();
+        let conclusion = Conclusion::of(verdict.violation.is_some(), is_complete, None);
 
         // The comparison with the saved run precedes the exports, which change the host's directories.
         let mistake = verdict.violation.as_ref().filter(|it| it.property == CONFIGURATION);
         if mistake.is_none() {
             text += &failure::story_of(plan, &verdict, file);
+        }
+        if conclusion == Conclusion::NoVerdict {
+            let remedy = format!(
+                "NO VERDICT, because the run lacks a part of its scenario. After a fix, keep the file among the saved failures: `{}` then tries that part in other runs. Otherwise edit the file.",
+                self.checks.option("sweep", "orrery-sim run")
+            );
+            text += &text::wrapped(&remedy, failure::story_width(plan), 2);
         }
         if self.checks.run_settings().may_diverge && file.is_some() {
             let mut differences = drift::differences(plan, &verdict);
@@ -107,8 +122,7 @@ impl Simulation {
         if let Some(path) = &args.log {
             failure::write(path, log)?;
         }
-        let printed =
-            Printed { text: text.trim_end().into(), json, passed: verdict.violation.is_none() };
+        let printed = Printed { text: text.trim_end().into(), json, conclusion };
         Ok(Outcome::Printed(printed).followed_by(session))
     }
 
@@ -222,7 +236,7 @@ impl ReplayArgs {
     }
 }
 
-pub(super) fn create_directory(path: &Path) -> Result<(), Box<Failure>> {
+fn create_directory(path: &Path) -> Result<(), Box<Failure>> {
     std::fs::create_dir_all(path)
         .map_err(|error| invalid(format!("failed to create {}: {error}", path.display())))
 }

@@ -3,8 +3,7 @@
 use std::{env, path::Path};
 
 use super::{
-    dating::DefaultDate, progress::Progress, regressions::Regressions, simulation::Simulation,
-    summary::Summary,
+    progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
 };
 use crate::{
     check::violation::Violation,
@@ -54,7 +53,7 @@ impl Simulation {
         // A single seed is run to reproduce its failure, so it skips the regressions and the check of coverage.
         let seed = number_from(SEED_VARIABLE)?;
         let seeds = number_from(SEEDS_VARIABLE)?;
-        let dated = self.dated(seed.map_or(DefaultDate::Tomorrow, |_| DefaultDate::Undated))?;
+        let dated = self.dated()?;
         let regressions =
             if seed.is_none() { self.replay_regressions()? } else { Regressions::default() };
         let seeds = if seed.is_some() { 1 } else { seeds.unwrap_or(self.seeds) };
@@ -71,7 +70,7 @@ impl Simulation {
             let swept = sim.policy().sweep(runner, &sweep, None, &Progress::hidden())?.swept;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
-                sim.check_coverage(&swept)?;
+                sim.check_completeness(&swept, &regressions)?;
             }
             Ok(sim.summary(&regressions, swept))
         })

@@ -158,7 +158,7 @@ impl Simulation {
 }
 
 /// Adds the number of seeds that have run to an outcome, if that is not all.
-fn with_seeds_run(outcome: Outcome, ran: u64, planned: u64) -> Outcome {
+pub(super) fn with_seeds_run(outcome: Outcome, ran: u64, planned: u64) -> Outcome {
     if ran < planned {
         Outcome::OutOfTime { outcome: Box::new(outcome), ran, planned }
     } else {

@@ -14,10 +14,7 @@ use crate::{
     run::{RUNAWAY, STEP_LIMIT, Verdict},
     runner::Runner,
     util::{interrupt, panics::quiet_this_thread, text::count},
-    verdict::{
-        drift,
-        failure::{self, Failure},
-    },
+    verdict::{drift, failure::Failure},
 };
 
 impl Simulation {
@@ -121,7 +118,6 @@ impl Simulation {
             return runner.cancellable(|| shrink_plan(scenario, budget, run, |_| {}));
         };
 
-        let checkpoint = self.output.checkpoint(None);
         self.begin_stage("shrinking");
         let progress = match self.checks.live_status.clone() {
             Some(status) => Progress::within(status),
@@ -133,7 +129,7 @@ impl Simulation {
             let mut message = format!("shrinking: {operations} and {faults}");
 
             // The result is saved elsewhere, and reports its own error.
-            if failure::write(&checkpoint, &plan.text()).is_ok() {
+            if let Ok(checkpoint) = self.output.save_checkpoint(None, plan) {
                 message += &format!(" in {}", checkpoint.display());
             }
             progress.update(0, message);

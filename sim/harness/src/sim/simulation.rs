@@ -52,6 +52,8 @@ pub(super) struct Simulation {
     pub(super) unknown_optional_fault: Option<String>,
     /// The first mistake in the options that later ones would hide.
     pub(super) mistake: Option<String>,
+    /// The descriptions of what the user has asked for, and no run has.
+    pub(super) omissions: Vec<String>,
 }
 
 impl Simulation {
@@ -80,6 +82,7 @@ impl Simulation {
             unknown_fault: None,
             unknown_optional_fault: None,
             mistake: None,
+            omissions: Vec::new(),
         };
         if node_type.message_type == TypeId::of::<NoMessage>() {
             simulation.set_sizes(1..=1);

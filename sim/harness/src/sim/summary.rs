@@ -191,8 +191,20 @@ pub(super) fn is_property(name: &str) -> bool {
 }
 
 impl Simulation {
+    /// Fails unless a sweep without a failure has tested all that the user has asked for.
+    pub(super) fn check_completeness(
+        &self,
+        swept: &SweepResult,
+        regressions: &Regressions,
+    ) -> Result<(), Box<Failure>> {
+        self.check_coverage(swept)?;
+        self.check_omissions()?;
+        self.check_optional_parts(swept)?;
+        regressions.check_made_up_for(swept)
+    }
+
     /// Fails if a name in the options is unknown, if the system did nothing, or if a "sometimes" assertion was never true.
-    pub(super) fn check_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+    fn check_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
         let tally = &swept.tally;
         let is_read =
             |flag: &str| tally.checks().any(|(name, _)| name.strip_prefix(FLAG) == Some(flag));

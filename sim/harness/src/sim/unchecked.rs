@@ -38,7 +38,7 @@ impl Simulation {
             Description.gaps(self.checks.roles.iter().flat_map(|role| &role.duties.gaps));
         gaps.extend(self.gaps_of_the_nodes(tally));
         gaps.extend(General.gaps(self.gaps_of_the_machine(tally)));
-        gaps.extend(Coverage.gaps(self.gaps_of_programs(tally)));
+        gaps.extend(Coverage.gaps(self.gaps_of_programs()));
         gaps.extend(self.gaps_of_the_checks(tally));
         gaps.extend(General.gaps(self.gaps_of_the_world(tally)));
         gaps.extend(General.gaps(self.gaps_of_roles(tally)));

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use super::active_faults::ActiveFaults;
 use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
-        plan::PlannedFault,
+        plan::{PlannedFault, PlannedKind},
         scenario::validation::MAX_US,
     },
     util::{names::with_node_names, text::length},
@@ -13,29 +14,16 @@ use crate::{
 
 /// The state of the faults, as far as a story has shown it.
 pub(super) struct Faults<'a> {
-    /// The faults of the scenario, which has their durations.
-    scheduled: &'a [Fault],
     node_names: Vec<String>,
-    /// The duration of the planned fault that is about to begin.
-    planned_us: Option<u64>,
     /// The nodes that have started.
     started: BTreeSet<u32>,
-    /// Active faults that had no effect, because their nodes had not started.
-    ineffective: Vec<&'a FaultKind>,
-    /// All other active faults.
-    active: Vec<&'a FaultKind>,
+    /// Whether each active fault has had an effect. One has none if its nodes had not started.
+    active: ActiveFaults<'a, bool>,
 }
 
 impl<'a> Faults<'a> {
     pub(super) fn new(scheduled: &'a [Fault], node_names: Vec<String>) -> Self {
-        Self {
-            scheduled,
-            node_names,
-            planned_us: None,
-            started: BTreeSet::new(),
-            ineffective: Vec::new(),
-            active: Vec::new(),
-        }
+        Self { node_names, started: BTreeSet::new(), active: ActiveFaults::new(scheduled) }
     }
 
     pub(super) fn node_started(&mut self, node: u32) {
@@ -43,42 +31,44 @@ impl<'a> Faults<'a> {
     }
 
     /// Describes the start of a planned fault. For a basic kind, the call of [`Self::begin`] that follows does so.
-    pub(super) fn begin_planned(&mut self, fault: &PlannedFault) -> Option<String> {
-        if fault.kind.basic().is_some() {
-            self.planned_us = Some(fault.for_us);
+    pub(super) fn begin_planned(&mut self, fault: PlannedFault) -> Option<String> {
+        let PlannedFault { at_us, for_us, kind } = fault;
+        if kind.basic().is_some() {
+            self.active.announce(for_us);
             return None;
         }
+        if kind.is_instantaneous() {
+            return Some(kind.beginning());
+        }
 
-        let for_us = known_duration(fault.for_us).filter(|_| !fault.kind.is_instantaneous());
-        Some(with_duration(fault.kind.beginning(), for_us))
+        let text = with_duration(kind.beginning(), known_duration(for_us));
+        self.active.begin(at_us, Some(for_us), kind, true);
+        Some(text)
     }
 
     /// Describes the start of a fault, if it has an effect.
-    pub(super) fn begin(&mut self, at_us: u64, kind: &'a FaultKind) -> Option<String> {
-        let planned_us = self.planned_us.take();
-        if !self.has_effect(kind) {
-            self.ineffective.push(kind);
-            return None;
-        }
-        self.active.push(kind);
+    pub(super) fn begin(&mut self, at_us: u64, kind: &FaultKind) -> Option<String> {
+        let has_effect = self.has_effect(kind);
+        let planned = PlannedKind::from(kind.clone());
+        let is_planned = self.active.is_announced();
+        let for_us = self.active.take_duration(at_us, &planned);
+        self.active.begin(at_us, for_us, planned, has_effect);
 
-        let is_match = |fault: &&Fault| fault.kind == *kind && fault.at_ms * 1_000 == at_us;
-        let for_us = match planned_us {
-            Some(for_us) => known_duration(for_us),
-            None => self.scheduled.iter().find(is_match).map(|fault| fault.for_ms * 1_000),
-        };
-        Some(with_duration(kind.beginning(), for_us))
+        let shown_us = if is_planned { for_us.and_then(known_duration) } else { for_us };
+        has_effect.then(|| with_duration(kind.beginning(), shown_us))
     }
 
     /// Describes the end of a fault, if it had an effect.
     pub(super) fn end(&mut self, kind: &FaultKind) -> Option<String> {
-        if self.ineffective.extract_if(.., |other| *other == kind).next().is_some() {
-            return None;
-        }
-        self.active.extract_if(.., |other| *other == kind).next();
+        self.end_planned(&kind.clone().into())
+    }
 
-        if !self.active.iter().any(|other| overlap(kind, other)) {
-            return Some(kind.ending());
+    /// Like [`Self::end`], for any kind.
+    pub(super) fn end_planned(&mut self, kind: &PlannedKind) -> Option<String> {
+        let has_had_effect = self.active.end(kind).unwrap_or(true);
+        let ending = Some(kind.ending()).filter(|text| has_had_effect && !text.is_empty())?;
+        if !self.active.iter().any(|(other, has_effect)| *has_effect && overlap(kind, other)) {
+            return Some(ending);
         }
 
         // The layout of the story names nodes only outside quotes.
@@ -111,7 +101,10 @@ fn with_duration(beginning: String, for_us: Option<u64>) -> String {
 }
 
 /// Whether two faults have the same effect on some node, so that the end of one does not end the effect.
-fn overlap(one: &FaultKind, other: &FaultKind) -> bool {
+fn overlap(one: &PlannedKind, other: &PlannedKind) -> bool {
+    // The end of another kind is worded for all its nodes, so only an equal fault contradicts it.
+    let (Some(one), Some(other)) = (one.basic(), other.basic()) else { return one == other };
+
     let effect = |kind: &FaultKind| match FaultName::from(kind) {
         FaultName::CrashAll | FaultName::Rot => FaultName::Crash,
         FaultName::Stall => FaultName::Pause,

@@ -304,11 +304,9 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
                 if fault.kind.is_instantaneous() {
                     self.instant_fault = Some(fault.kind.clone());
                 }
-                (FAULT, self.faults.begin_planned(&fault))
+                (FAULT, self.faults.begin_planned(fault))
             }
-            Annotation::FaultEnded(kind) => {
-                (FAULT, Some(kind.ending()).filter(|text| !text.is_empty()))
-            }
+            Annotation::FaultEnded(kind) => (FAULT, self.faults.end_planned(&kind)),
             Annotation::Converged => {
                 self.has_converged = true;
                 return;
@@ -317,6 +315,7 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
             Annotation::Necessary { .. }
             | Annotation::FinalState { .. }
             | Annotation::Omission { .. }
+            | Annotation::OmittedFault(_)
             | Annotation::Dependency { .. } => return,
             // Programs have a story of their own.
             Annotation::Log { .. }

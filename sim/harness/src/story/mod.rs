@@ -4,6 +4,7 @@
 //! Programs do far more than fits a screen, so their story is a selection from the items of their [`timeline`].
 
 mod abridge;
+mod active_faults;
 mod faults;
 mod journal;
 mod lines;

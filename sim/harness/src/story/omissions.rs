@@ -1,9 +1,10 @@
-//! The verdict of a run that has passed. If a part of its plan has not happened, the pass proves less, and must state that.
+//! The verdict of a run without a violation. If a part of its plan has not happened, it proves less, and must state that.
 
 use serde::Serialize;
 
 use crate::{
     events::annotation::Annotation,
+    input::plan::PlannedKind,
     run::{Verdict, property::HasProperties},
     util::text::{TIED, count, ms},
 };
@@ -17,6 +18,8 @@ pub(crate) struct Omitted {
     at_us: u64,
     what: String,
     reason: String,
+    #[serde(skip)]
+    pub(crate) fault: Option<PlannedKind>,
 }
 
 impl Omitted {
@@ -28,11 +31,16 @@ impl Omitted {
 /// Returns the parts of a run's plan that have not happened, the most important first.
 pub(crate) fn omitted<S: HasProperties>(verdict: &Verdict<S>) -> Vec<Omitted> {
     // They are the last events.
-    let last = verdict.told.iter().rev().map_while(|(_, event)| match Annotation::of(event)? {
-        Annotation::Omission { at_us, what, reason } => Some(Omitted { at_us, what, reason }),
-        _ => None,
-    });
-    let mut omitted = Vec::from_iter(last);
+    let mut omitted = Vec::<Omitted>::new();
+    for (_, event) in verdict.told.iter().rev() {
+        match (Annotation::of(event), omitted.last_mut()) {
+            (Some(Annotation::Omission { at_us, what, reason }), _) => {
+                omitted.push(Omitted { at_us, what, reason, fault: None });
+            }
+            (Some(Annotation::OmittedFault(kind)), Some(part)) => part.fault = Some(kind),
+            _ => break,
+        }
+    }
     omitted.reverse();
     omitted
 }

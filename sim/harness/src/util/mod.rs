@@ -2,6 +2,8 @@
 
 mod abort;
 pub mod ambient;
+pub(crate) mod conclusion;
+pub(crate) mod directory;
 pub(crate) mod duration;
 pub(crate) mod interrupt;
 pub(crate) mod markup;

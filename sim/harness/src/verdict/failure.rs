@@ -22,7 +22,7 @@ use crate::{
     record::host_reads::HostReads,
     run::Verdict,
     story::{story, story_of_file, timeline},
-    util::text,
+    util::{conclusion::Conclusion, directory::ignore_pages, text},
 };
 
 /// The environment variable that names a scenario file to replay instead of a search.
@@ -107,6 +107,11 @@ impl Failure {
     /// Creates a failure that has no run to show.
     pub(crate) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
+    }
+
+    /// Returns whether it blames the user's code. A mistake in the options and a limit of the simulation do not.
+    pub(crate) fn conclusion(&self) -> Conclusion {
+        Conclusion::of(self.violation.property != CONFIGURATION, false, None)
     }
 
     /// Writes the seed, the files and the replay command.
@@ -239,6 +244,18 @@ impl Output {
         self.scratch().join("progress").join(name)
     }
 
+    /// Saves a plan as the [checkpoint](Self::checkpoint) of a seed, or of shrinking, and returns the path.
+    #[cfg_attr(feature = "lazy-engine", inline)]
+    pub(crate) fn save_checkpoint(
+        &self,
+        seed: Option<u64>,
+        plan: &Plan,
+    ) -> Result<PathBuf, Box<Failure>> {
+        create_failure_directory(&self.scratch())?;
+        let path = self.checkpoint(seed);
+        write(&path, &plan.text()).map(|()| path)
+    }
+
     pub(crate) fn remove_checkpoint(&self, seed: Option<u64>) {
         // The directory stays if it has other files.
         let path = self.checkpoint(seed);
@@ -330,7 +347,8 @@ impl Output {
         let property = violation.property.replace(|c: char| !c.is_alphanumeric(), "-");
         let hash = xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32;
         let path = directory.join(format!("{property}-{hash:08x}.ron"));
-        write(&path, &text).map_err(|error| unsaved(&error.violation.what))?;
+        let written = create_failure_directory(directory).and_then(|()| write(&path, &text));
+        written.map_err(|error| unsaved(&error.violation.what))?;
         Ok(path)
     }
 
@@ -347,7 +365,8 @@ impl Output {
 
         // A report that cannot be written is left out, so that it does not hide the failure.
         let html = self.scratch().join(path.file_name().unwrap_or_default()).with_extension("html");
-        let is_written = write(&html, &timeline::html::<Adapter>(scenario, verdict)).is_ok();
+        let is_written = create_failure_directory(&self.scratch()).is_ok()
+            && write(&html, &timeline::html::<Adapter>(scenario, verdict)).is_ok();
 
         // A relative path also works in another checkout, but a test runs in the directory of its package.
         let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
@@ -399,6 +418,15 @@ pub(crate) fn quoted(word: &str) -> String {
     } else {
         format!("'{}'", word.replace('\'', r"'\''"))
     }
+}
+
+/// Creates a directory for failures and their pages, unless it exists.
+pub(crate) fn create_failure_directory(path: &Path) -> Result<(), Box<Failure>> {
+    if path.exists() {
+        return Ok(());
+    }
+    ignore_pages(path)
+        .map_err(|error| invalid(format!("failed to write {}: {error}", path.display())))
 }
 
 /// Writes a file, creating its directory.

@@ -37,18 +37,27 @@ pub(crate) fn annotate(plan: &Plan, mut known: Vec<Omission>, verdict: &mut Verd
     let names = plan.cluster.node_names();
     let mut seen = BTreeSet::new();
     for Omission { at_us, subject, reason } in omissions.into_iter().flatten() {
-        let what = match subject {
-            Subject::Fault(kind) => describe(&kind, plan.cluster.story_style()),
-            Subject::Work(text) => truncated(one_line(&text)),
+        let what = match &subject {
+            Subject::Fault(kind) => describe(kind, plan.cluster.story_style()),
+            Subject::Work(text) => truncated(one_line(text)),
         };
         let what = with_node_names(&what, &names);
 
         // The run may record a futile entry again. The first reason is the more basic one.
         if seen.insert((at_us, what.clone())) {
+            if let Subject::Fault(kind) = subject {
+                let annotation = Annotation::OmittedFault(kind);
+                verdict.told.push((verdict.simulated_us, annotation.into_event()));
+            }
             let annotation = Annotation::Omission { at_us, what, reason: reason.into() };
             verdict.told.push((verdict.simulated_us, annotation.into_event()));
         }
     }
+}
+
+/// Returns whether a plan has a request that the test's client cannot send.
+pub(crate) fn has_unknown_requests(plan: &Plan) -> bool {
+    !unknown_requests(plan).is_empty()
 }
 
 fn describe(kind: &PlannedKind, style: StoryStyle) -> String {

@@ -59,8 +59,8 @@ fn endless_step_is_reported_by_both_engines() {
 }
 
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn endless_output_is_reported() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_endless_output_is_reported() {
     check_endless_output(|sim| sim.shrink_for(Duration::ZERO));
 }
 

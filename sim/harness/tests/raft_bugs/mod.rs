@@ -12,8 +12,8 @@ use textbook::{BUGS, Raft};
 
 /// `docs/verification/effectiveness.md` reports this result.
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn defaults_find_the_planted_bugs() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_defaults_find_the_planted_bugs() {
     let is_missed = |bug: &&'static str| {
         let dir = tempdir().unwrap();
         let sim = || Sim::<Raft>::new().nodes(3..=5).directory(dir.path());
@@ -49,8 +49,8 @@ fn correct_node_passes_the_default_campaign() {
 }
 
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn unanimous_commit_does_not_tolerate_a_failure() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_unanimous_commit_does_not_tolerate_a_failure() {
     let dir = tempdir().unwrap();
     let sim = || Sim::<Raft>::new().flag("unanimous-commit").seeds(5).directory(dir.path());
     let summary = sim().run().unwrap().to_string();
@@ -73,8 +73,8 @@ fn unanimous_commit_does_not_tolerate_a_failure() {
 }
 
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn aimed_faults_shrink_like_plain_ones() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_aimed_faults_shrink_like_plain_ones() {
     let dir = tempdir().unwrap();
     let sim = Sim::<Raft>::new().flag("commit-old-term").directory(dir.path());
     // A failure that rests on late duplicates or on a burst of requests needs more of each.

@@ -139,7 +139,7 @@ pub(super) struct Test {
     /// Print JSON.
     #[arg(long)]
     pub(super) json: bool,
-    /// Start the seeds on this day in UTC [default: as the file or the shards set it, or tomorrow, but 2023-11-14 with --seed].
+    /// Start the seeds on this day in UTC [default: as the file or the shards set it, or tomorrow].
     #[arg(long, value_name = "YYYY-MM-DD")]
     pub(super) date: Option<Date>,
     /// Run this service of a compose file as the test, after the faults: it must exit with 0 [default: as the file sets it].
@@ -193,7 +193,7 @@ pub(super) struct Exec {
     /// The seed, or the first of several [default: 0].
     #[arg(long)]
     pub(super) seed: Option<u64>,
-    /// Start on this day in UTC, at a time that the seed draws [default: tomorrow, but 2023-11-14 with --seed].
+    /// Start on this day in UTC, at a time that the seed draws [default: tomorrow].
     #[arg(long, value_name = "YYYY-MM-DD")]
     pub(super) date: Option<Date>,
     /// Run this many seeds. Stop at the first that fails, and show the stalls that it needs.

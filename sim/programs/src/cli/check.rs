@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use harness::low_level::text::print_stderr;
+use harness::{conclusion::Conclusion, low_level::text::print_stderr};
 use serde_json::json;
 
 use super::arguments::Check;
@@ -15,7 +15,24 @@ use crate::{
     text::{self, file_name, print},
 };
 
+/// A part of every page that draws a history.
+const PAGE_MARK: &str = r#"<h1><span id="verdict"></span>"#;
+/// A larger file is not such a page.
+const MAX_PAGE_MEBIBYTES: u64 = 64;
+
 pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
+    let concluded = conclude(arguments);
+    if let Some(error) = concluded.as_ref().err().filter(|_| arguments.json) {
+        print(&format!(
+            "{:#}",
+            json!({ "verdict": Conclusion::NoVerdict.name(), "error": error })
+        ))?;
+    }
+    concluded.map(ExitCode::from)
+}
+
+/// Prints the verdict. An error is the reason why there is none.
+fn conclude(arguments: &Check) -> Result<Conclusion, String> {
     let Check { history, options, html, json } = arguments;
     options.validate()?;
 
@@ -27,6 +44,9 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
     let existing = page.as_ref().and_then(|page| page.canonicalize().ok());
     if existing.is_some() && existing == history.canonicalize().ok() {
         return Err("--html names the history; give the report its own file".to_owned());
+    }
+    if let Some(page) = &page {
+        remove_earlier_page(page);
     }
 
     let (name, text) = if is_stdin {
@@ -46,7 +66,17 @@ pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
         let page = page.map(|page| format!("\nreport    {}", file_name(&page)));
         print(&(report.text(&name) + &page.unwrap_or_default()))?;
     }
-    Ok(ExitCode::from(u8::from(!report.has_passed())))
+    Ok(report.conclusion())
+}
+
+/// Removes the page of an earlier violation, which would contradict another verdict. Any other file stays.
+fn remove_earlier_page(path: &Path) {
+    let is_file = path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
+    if is_file
+        && text::file::read(path, MAX_PAGE_MEBIBYTES).is_ok_and(|text| text.contains(PAGE_MARK))
+    {
+        let _ = fs::remove_file(path);
+    }
 }
 
 /// Writes the page of a violation, and returns its path. The verdict stands even if the page cannot be written.

@@ -3,6 +3,7 @@
 use std::{path::Path, process::ExitCode};
 
 use clap::ValueEnum as _;
+use harness::conclusion::Conclusion;
 
 use super::{
     arguments::{Example, Run},
@@ -37,13 +38,14 @@ pub(super) fn run(parent: &Path, example: Example) -> Result<ExitCode, String> {
     // Under `cargo demo` this program is not on the PATH, so the command of a replay must have its path.
     let program = std::env::args_os().next().unwrap_or_else(|| simulate::PROGRAM.into());
     let words = vec![program.clone(), "run".into(), test.into()];
-    let code = simulate::run(Run::with_defaults(test), &shell_word(Path::new(&program)), words)?;
-    if code != ExitCode::FAILURE {
+    let code = simulate::run(Run::with_defaults(test), &shell_word(Path::new(&program)), words);
+    if code != Conclusion::Failed.into() {
         return Ok(code);
     }
 
+    // That failure is what the user has asked to see.
     print(&format!("next: {} in {}, and run this again", remedy(example), shell_word(test)))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(Conclusion::Passed.into())
 }
 
 /// Returns the edit to an example's test that fixes its bug.

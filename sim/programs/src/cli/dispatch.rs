@@ -3,7 +3,7 @@
 use std::{path::Path, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser as _};
-use harness::arguments::Command as SimCommand;
+use harness::{arguments::Command as SimCommand, conclusion::Conclusion};
 
 use super::{
     arguments::{Cli, Command, Merge},
@@ -17,7 +17,7 @@ pub fn main() -> ExitCode {
 
     outcome.unwrap_or_else(|error| {
         harness::low_level::text::print_stderr(&format!("error: {error}"));
-        ExitCode::from(2)
+        Conclusion::NoVerdict.into()
     })
 }
 
@@ -31,10 +31,16 @@ fn run(command: Command) -> Result<ExitCode, String> {
         Command::Init { directory, example, from: None } => {
             init::run(&directory, example).map(succeeded)
         }
-        Command::Doctor(test) => simulate::command(&test, SimCommand::Doctor),
-        Command::Run(run) => simulate::run(run, simulate::PROGRAM, std::env::args_os().collect()),
-        Command::Replay { test, replay } => simulate::command(&test, SimCommand::Replay(replay)),
-        Command::Shrink { test, source } => simulate::command(&test, SimCommand::Shrink(source)),
+        Command::Doctor(test) => Ok(simulate::command(&test, SimCommand::Doctor)),
+        Command::Run(run) => {
+            Ok(simulate::run(run, simulate::PROGRAM, std::env::args_os().collect()))
+        }
+        Command::Replay { test, replay } => {
+            Ok(simulate::command(&test, SimCommand::Replay(replay)))
+        }
+        Command::Shrink { test, source } => {
+            Ok(simulate::command(&test, SimCommand::Shrink(source)))
+        }
         Command::Merge(arguments) => merge(arguments),
         Command::Flaky(arguments) => flaky::run(&arguments),
         Command::Exec(arguments) => exec::run(&arguments),
@@ -71,5 +77,5 @@ fn merge(Merge { test, shards, policy }: Merge) -> Result<ExitCode, String> {
             "{file} is not a shard of `flaky`, so `merge` needs the files of the shards after it"
         ));
     }
-    simulate::command(&test, SimCommand::Merge { files: shards })
+    Ok(simulate::command(&test, SimCommand::Merge { files: shards }))
 }

@@ -37,7 +37,10 @@ pub fn history(bytes: &[u8]) -> bool {
         match history::check(text.clone(), &Options::frugal(name)) {
             Ok(report) => {
                 assert_is_text(&report.text("history"));
-                assert_eq!(report.html("history").is_none(), report.has_passed());
+                assert_eq!(
+                    report.html("history").is_none(),
+                    report.conclusion() == harness::conclusion::Conclusion::Passed
+                );
                 has_verdict = true;
             }
             Err(error) => assert_is_text(&error.describe("history")),

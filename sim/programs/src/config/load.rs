@@ -86,7 +86,10 @@ impl Loaded {
         mut self,
         explored: &Result<Option<Findings>, String>,
     ) -> Result<Sim<Roles>, String> {
-        match explored {
+        let mut omissions = self.source.base.project.omissions.clone();
+        omissions.extend(explored.iter().flatten().flat_map(Findings::omissions));
+
+        let sim = match explored {
             Err(cause) => Ok(self.sim.with_mistake(cause.clone())),
             Ok(Some(findings)) if !findings.apis.is_empty() => self
                 .source
@@ -96,7 +99,8 @@ impl Loaded {
                 self.source.simulation(add_without_web_load)
             }
             Ok(_) => Ok(self.sim),
-        }
+        };
+        Ok(sim?.with_omissions(omissions))
     }
 }
 
@@ -206,7 +210,10 @@ fn base_of(path: &Path, file: &File, allows_images: bool) -> Result<Base, String
 
 /// Returns whether a directory has no file that a program might need.
 fn has_only_results(directory: &Path) -> bool {
-    let is_result = |path: &Path| path.extension().is_some_and(|it| it == "ron" || it == "html");
+    let is_result = |path: &Path| {
+        path.extension().is_some_and(|it| it == "ron" || it == "html")
+            || path.ends_with(".gitignore")
+    };
     let entries = directory.read_dir().into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).all(|path| path.is_dir() || is_result(&path))
 }

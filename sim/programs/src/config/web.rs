@@ -163,8 +163,9 @@ pub(super) fn add_loaded_cluster(
     let mut gaps = findings.gaps();
     if load.has_pairs() {
         sim = sim.converges_within(RECOVERY_LIMIT);
+        gaps.insert(0, "any change to an item, as the load sends no update".into());
     } else {
-        gaps.insert(0, "any data, as the load only reads: `orrery-sim init --from` writes it down, for you to add a POST and its GET".into());
+        gaps.insert(0, "any data, as the load only reads, and sends no create and no update: `orrery-sim init --from` writes it down, for you to add a POST and its GET".into());
     }
 
     let name = &findings.apis[0].address.role;

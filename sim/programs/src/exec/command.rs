@@ -148,17 +148,16 @@ impl Command {
         self
     }
 
-    /// Sets the day on which its clock starts, at a time that the seed draws. [`Date::tomorrow`] makes a new certificate valid.
+    /// Sets the day on which its clock starts, at a time that the seed draws. A seed repeats its run only on the same date, which
+    /// each [`Output`] has.
     ///
-    /// Default: the date in `ORRERY_SIM_DATE`. Without that, a seed alone must repeat its run, so each starts on 14 November 2023
-    /// at 22:13:20 UTC.
+    /// Default: the date in `ORRERY_SIM_DATE`, or else [tomorrow](Date::tomorrow).
     pub fn date(mut self, date: Date) -> Self {
         self.date = Some(date);
         self
     }
 
-    /// Sets the longest time by which one seed in 16 makes a thread late, if there is a [date](Self::date). Zero turns that off.
-    /// Default: two seconds.
+    /// Sets the longest time by which one seed in 16 makes a thread late. Zero turns that off. Default: two seconds.
     pub fn max_delay(mut self, limit: Duration) -> Self {
         self.max_delay = limit;
         self
@@ -198,7 +197,7 @@ impl Command {
     ///
     /// # Errors
     ///
-    /// Fails if the file is invalid, or the command cannot start.
+    /// Fails if the file is invalid, if the command cannot start, or if it passes although one of the stalls has not struck.
     pub fn run_with_stalls(&self, path: impl AsRef<Path>) -> Result<Output, Error> {
         let schedule = Schedule::read(path.as_ref()).map_err(Error)?;
         self.capture(&self.prepare().map_err(Error)?, &schedule)
@@ -208,7 +207,7 @@ impl Command {
     ///
     /// # Errors
     ///
-    /// Fails if it cannot start.
+    /// Fails if it cannot start, or if a limit of the simulation has ended a run or may have failed it.
     pub fn find_failure(
         &self,
         seeds: impl IntoIterator<Item = u64>,
@@ -220,7 +219,13 @@ impl Command {
             let mut capture = Capture::default();
             let output = match self.search(&program, batch, &mut capture)? {
                 Outcome::Passed => continue,
-                Outcome::Failed(failure) => failure.run.output,
+                Outcome::Failed(failure) => match failure.identity.limit {
+                    Some(limit) => {
+                        let seed = failure.run.output.seed;
+                        return Err(Error(format!("seed {seed} has no verdict: {limit}")));
+                    }
+                    None => failure.run.output,
+                },
                 // Only a run of its own can end with the limit on its output.
                 Outcome::Stopped { seed, .. } => return self.run(seed).map(Some),
                 Outcome::Interrupted(signal) => {
@@ -254,11 +259,9 @@ impl Command {
         Ok([vec![race.summary()], race.lines].concat().join("\n"))
     }
 
-    fn given_date(&self) -> Result<Option<Date>, Error> {
-        match self.date {
-            Some(date) => Ok(Some(date)),
-            None => Date::from_environment().map_err(|error| Error(error.to_string())),
-        }
+    fn given_date(&self) -> Result<Date, Error> {
+        let given = self.date.map_or_else(Date::from_environment, |date| Ok(Some(date)));
+        Ok(given.map_err(|error| Error(error.to_string()))?.unwrap_or_else(Date::tomorrow))
     }
 
     /// Searches one seed at a time, because the caller's other tests need the other cores.
@@ -287,6 +290,9 @@ impl Command {
         let run = job
             .run(schedule, &Observation::default(), input, &mut |event| capture.event(event))
             .map_err(Error)?;
+        if run.output.ending.is_success() {
+            schedule.check_struck(&run.stalls).map_err(Error)?;
+        }
         Ok(Output { stdout: capture.stdout, stderr: capture.stderr, ..run.output })
     }
 

@@ -13,7 +13,7 @@ use std::{
 
 use harness::{
     Violation,
-    guest::{LoneMachine, PrefixCache, WaitLoops},
+    guest::{LoneMachine, PrefixCache, RUNAWAY, WaitLoops},
 };
 
 use super::{
@@ -130,6 +130,8 @@ pub(crate) struct Execution<'a> {
     known_loops: usize,
 
     not_checked: Vec<String>,
+    /// The first limit that has made a call fail or wait.
+    reached_limit: Option<String>,
     stalls: Vec<Stall>,
     notes: VecDeque<OrderNote>,
     recorded: Option<RecordedRun>,
@@ -246,6 +248,7 @@ impl Job {
             loops: attempts.loops.clone(),
             known_loops: attempts.loops.lines().len(),
             not_checked: Vec::new(),
+            reached_limit: None,
             stalls: Vec::new(),
             notes: VecDeque::new(),
             recorded: recording.map(RecordedRun::new),
@@ -331,7 +334,15 @@ impl Execution<'_> {
         self.notes.extend(step.order_notes.drain(..));
         self.notes.drain(..self.notes.len().saturating_sub(MAX_NOTES));
 
-        let ending = self.ending_after(&step);
+        self.reached_limit = self.reached_limit.take().or(step.reached_limit.take());
+
+        // A command that hangs may be waiting for what a limit has refused it.
+        let ending = self.ending_after(&step).map(|ending| match &self.reached_limit {
+            Some(limit) if ending.is_hang() => {
+                Ending::Exceeded(format!("has not ended after it {limit}"))
+            }
+            _ => ending,
+        });
         step.events.extend(step.cores.into_iter().map(Event::Core));
         Ok((step.events, ending))
     }
@@ -339,7 +350,9 @@ impl Execution<'_> {
     /// Returns the ending of a command that has had this step, or else moves the clock to its next.
     fn ending_after(&mut self, step: &Step) -> Option<Ending> {
         if let Some(failure) = &step.failure {
-            return Some(Ending::Exceeded(failure.what.clone()));
+            let ending =
+                if failure.property == RUNAWAY { Ending::Spinning } else { Ending::Exceeded };
+            return Some(ending(failure.what.clone()));
         }
         match step.exit {
             Some(Exit::Code(code)) => return Some(Ending::Exited(code as u8)),
@@ -364,8 +377,7 @@ impl Execution<'_> {
                 let _ = sink(Event::Core(core));
             }
         }
-        let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
-        let threads = if is_stuck && self.observation.describes_threads {
+        let threads = if ending.is_hang() && self.observation.describes_threads {
             self.supervisor.describe_threads()
         } else {
             Vec::new()
@@ -396,5 +408,38 @@ impl Execution<'_> {
             threads,
             recorded: self.recorded,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        exec::{Command, input::RecordedInput},
+        launch::target::UNSUPPORTED,
+    };
+
+    #[test]
+    fn connection_without_a_server_is_one_refusal() {
+        if UNSUPPORTED.is_some() {
+            return;
+        }
+        let script = "for host in 127.0.0.1 127.0.0.1 10.0.0.2; do (: < /dev/tcp/$host/5432); done";
+        let job = Command::new("bash").args(["-c", script]).prepare().unwrap();
+
+        let mut refusals = Vec::new();
+        let mut sink = |event| {
+            if let Event::Refusal(text) = event {
+                refusals.push(text);
+            }
+            Ok(())
+        };
+        let schedule = Schedule::listed(0, None, Vec::new());
+        let input = RecordedInput::of(&[]).open();
+        job.run(&schedule, &Observation::default(), input, &mut sink).unwrap();
+
+        let [refused, unrouted] = &refusals[..] else { panic!("{refusals:?}") };
+        assert!(refused.starts_with("a connection to 127.0.0.1:5432 was refused: "), "{refused}");
+        assert!(unrouted.starts_with("a connection to 10.0.0.2:5432 has no route: "), "{unrouted}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use harness::Date;
+use harness::{Date, conclusion::Conclusion};
 
 /// The exit code for a command that the simulation has stopped, as `timeout` has it.
 const STOPPED: u8 = 124;
@@ -21,7 +21,9 @@ pub enum Ending {
     Deadlocked,
     /// It was still running after this much simulated time.
     TimedOut(Duration),
-    /// It has exceeded another limit of the simulation, which the text describes.
+    /// A thread repeats the same state without a system call, and nothing ends that. The text names the thread.
+    Spinning(String),
+    /// It has exceeded a limit of the simulation, which the text describes. That is no verdict on the command.
     Exceeded(String),
 }
 
@@ -31,12 +33,18 @@ impl Ending {
         *self == Self::Exited(0)
     }
 
-    /// Returns the code that a shell would report, or 124 if the simulation has stopped it.
+    /// Returns whether the simulation has stopped it because it does not end.
+    pub(crate) fn is_hang(&self) -> bool {
+        matches!(self, Self::Deadlocked | Self::TimedOut(_) | Self::Spinning(_))
+    }
+
+    /// Returns the code that a shell would report, 124 for a hang, or 2 if a limit leaves it without a verdict.
     pub fn exit_code(&self) -> u8 {
         match self {
             Self::Exited(code) => *code,
             Self::Signaled(number) => SIGNAL_BASE.saturating_add(*number),
-            Self::Deadlocked | Self::TimedOut(_) | Self::Exceeded(_) => STOPPED,
+            Self::Deadlocked | Self::TimedOut(_) | Self::Spinning(_) => STOPPED,
+            Self::Exceeded(_) => Conclusion::NoVerdict.exit_code(),
         }
     }
 }
@@ -54,7 +62,7 @@ impl fmt::Display for Ending {
                 f,
                 "has not ended within {limit:?} of simulated time, and may wait forever; if it needs longer, raise --timeout (`timeout` in Rust)"
             ),
-            Self::Exceeded(what) => f.write_str(what),
+            Self::Spinning(what) | Self::Exceeded(what) => f.write_str(what),
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{path::Path, time::Duration};
 
-use harness::{Date, low_level::text::one_line};
+use harness::{
+    Date,
+    low_level::text::{count, one_line},
+};
 use serde::Deserialize;
 
 use crate::{
@@ -30,6 +33,7 @@ const MAX_FILE_MEBIBYTES: u64 = 4;
 #[derive(Clone)]
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
+    /// Only a file may have none.
     pub(crate) date: Option<Date>,
     pub(crate) stalling: Stalling,
     pub(crate) delay: Option<Delay>,
@@ -49,10 +53,8 @@ struct Saved {
 }
 
 impl Schedule {
-    pub(crate) fn of_seed(seed: u64, date: Option<Date>, max_delay: Duration) -> Self {
-        // A seed without a date must keep the run that a released version has given it.
-        let is_late =
-            seed % LATE_INTERVAL == LATE_INTERVAL - 1 && date.is_some() && !max_delay.is_zero();
+    pub(crate) fn of_seed(seed: u64, date: Date, max_delay: Duration) -> Self {
+        let is_late = seed % LATE_INTERVAL == LATE_INTERVAL - 1 && !max_delay.is_zero();
         let delay = is_late.then_some(Delay {
             kind: DelayKind::Late,
             max: max_delay,
@@ -63,7 +65,7 @@ impl Schedule {
         let is_idle = seed.is_multiple_of(IDLE_INTERVAL) || is_late;
         let stalling = if is_idle { Stalling::Off } else { Stalling::Drawn };
         let traces_lines = !is_idle && seed % UNTRACED_INTERVAL != UNTRACED_INTERVAL - 1;
-        Self { seed, date, stalling, delay, traces_lines }
+        Self { seed, date: Some(date), stalling, delay, traces_lines }
     }
 
     pub(crate) fn listed(seed: u64, date: Option<Date>, stalls: Vec<Stall>) -> Self {
@@ -85,6 +87,22 @@ impl Schedule {
             Stalling::Listed(stalls) => stalls,
             Stalling::Off | Stalling::Drawn => &[],
         }
+    }
+
+    /// Fails if a listed stall is not among those that have struck in its run. That run has then not tested what was saved.
+    pub(crate) fn check_struck(&self, struck: &[Stall]) -> Result<(), String> {
+        let has_struck = |listed: &&Stall| {
+            let is_at =
+                |stall: &Stall| stall.place == listed.place && stall.thread == listed.thread;
+            struck.iter().any(|stall| is_at(stall) && listed.pass.includes(stall.pass.last()))
+        };
+        let listed = self.stalls();
+        let Some(missed) = listed.iter().find(|stall| !has_struck(stall)) else { return Ok(()) };
+        Err(format!(
+            "{} of {} struck, and not `{missed}`; check the file, or search again if the program has changed",
+            listed.iter().filter(has_struck).count(),
+            count(listed.len(), "stall")
+        ))
     }
 
     pub(crate) fn read(path: &Path) -> Result<Self, String> {

@@ -32,7 +32,7 @@ pub(crate) trait Observer {
 }
 
 pub(crate) struct Search {
-    pub(crate) date: Option<Date>,
+    pub(crate) date: Date,
     pub(crate) max_delay: Duration,
     /// The real time after which no seed starts.
     pub(crate) time: Option<Duration>,
@@ -47,6 +47,8 @@ pub(crate) struct Failure {
     pub(crate) program: Program,
     pub(crate) run: Run,
     pub(crate) identity: Identity,
+    /// The connections that have found no server.
+    pub(crate) refusals: Vec<String>,
 }
 
 pub(crate) enum Outcome {
@@ -137,7 +139,13 @@ impl Search {
                 }
 
                 let identity = summary.identity(&run.output.ending);
-                failure.get_or_insert(Failure { program: program.clone(), run, identity });
+                let refusals = summary.refusals;
+                failure.get_or_insert(Failure {
+                    program: program.clone(),
+                    run,
+                    identity,
+                    refusals,
+                });
                 if !self.goes_on_after_failure {
                     break;
                 }

@@ -38,6 +38,8 @@ pub(crate) struct Suite {
     pub(crate) programs: Vec<Program>,
     /// Whether the other programs run after one has failed.
     pub(crate) goes_on_after_failure: bool,
+    /// The failures of the user's code that the build has found on the host, such as a doc test that does not compile.
+    pub(crate) failures: Vec<String>,
     /// It may hold their executables.
     _scratch: Option<TempDir>,
 }
@@ -68,7 +70,13 @@ impl Suite {
 
     fn of_one(program: Program) -> Self {
         let runner = program.runner.clone();
-        Self { runner, programs: vec![program], goes_on_after_failure: false, _scratch: None }
+        Self {
+            runner,
+            programs: vec![program],
+            goes_on_after_failure: false,
+            failures: Vec::new(),
+            _scratch: None,
+        }
     }
 }
 
@@ -199,6 +207,10 @@ impl<'a> Preparation<'a> {
 
     fn of_build(&self, runner: &Arc<dyn Runner>, mut build: Build) -> Result<Suite, String> {
         if build.programs.is_empty() {
+            if !build.failures.is_empty() {
+                let failures = build.failures.join("\n");
+                return Err(format!("could not build the tests, so no seed has run: {failures}"));
+            }
             return Err(format!("the build has no test program: {NO_TEST}"));
         }
         if let Some(only) = self.only {
@@ -232,13 +244,19 @@ impl<'a> Preparation<'a> {
             }
 
             let program = self.program(command, Some(runner.clone()), invocation)?;
-            programs.push(Program { name: Some(built.name), label: Some(built.label), ..program });
+            programs.push(Program {
+                name: Some(built.name),
+                label: Some(built.label),
+                has_doc_tests: built.has_doc_tests,
+                ..program
+            });
         }
 
         Ok(Suite {
             runner: Some(runner.clone()),
             programs,
             goes_on_after_failure: build.goes_on_after_failure,
+            failures: build.failures,
             _scratch: Some(build.scratch),
         })
     }

@@ -11,6 +11,7 @@ use crate::{supervision::Event, text::masked};
 const MAX_LINE_BYTES: usize = 200;
 /// The number of failed tests and assertions that identify a failure.
 const MAX_FAILURES: usize = 1_000;
+const MAX_REFUSALS: usize = 3;
 /// A failed assertion of C ends its program with this, after its message.
 const ABORT: Ending = Ending::Signaled(6);
 
@@ -22,6 +23,10 @@ pub(crate) struct Summary {
     tests: Option<i64>,
     failures: BTreeSet<String>,
     last_line: String,
+    /// The first limit of ours that has made a call fail.
+    limit: Option<String>,
+    /// The first connections that have found no server.
+    pub(crate) refusals: Vec<String>,
 }
 
 /// The traits of a failure that shrinking keeps. Without them, it could end at another failure with the same exit code.
@@ -32,6 +37,8 @@ pub(crate) struct Identity {
     failures: BTreeSet<String>,
     /// For a command that is not a runner, the message with which it has ended, without its numbers.
     last_line: Option<String>,
+    /// The limit of ours that has ended the run, or has made a call fail before its end. The run is then no finding.
+    pub(crate) limit: Option<String>,
 }
 
 impl Identity {
@@ -43,6 +50,7 @@ impl Identity {
     /// Returns whether another run shows this failure, or a part of it, and nothing else.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.ending == other.ending
+            && self.limit == other.limit
             && self.last_line == other.last_line
             && other.failures.is_subset(&self.failures)
             && other.failures.is_empty() == self.failures.is_empty()
@@ -57,6 +65,8 @@ impl Summary {
             tests: None,
             failures: BTreeSet::new(),
             last_line: String::new(),
+            limit: None,
+            refusals: Vec::new(),
         }
     }
 
@@ -64,6 +74,14 @@ impl Summary {
         let (stream, bytes) = match event {
             Event::Stdout(bytes) => (0, bytes),
             Event::Stderr(bytes) => (1, bytes),
+            Event::Limit(limit) => {
+                self.limit.get_or_insert_with(|| limit.clone());
+                return;
+            }
+            Event::Refusal(refusal) if self.refusals.len() < MAX_REFUSALS => {
+                return self.refusals.push(refusal.clone());
+            }
+            Event::Retraction(text) => return self.refusals.retain(|refusal| refusal != text),
             _ => return,
         };
 
@@ -106,6 +124,10 @@ impl Summary {
             ending: ending.clone(),
             failures: self.failures.clone(),
             last_line: has_message.then(|| masked(&self.last_line)),
+            limit: match ending {
+                Ending::Exceeded(_) => Some(ending.to_string()),
+                _ => self.limit.clone(),
+            },
         }
     }
 }

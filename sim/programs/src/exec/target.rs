@@ -33,9 +33,20 @@ pub(crate) struct Target {
     pub(crate) workdir: Option<String>,
 }
 
+/// Takes `NAME=VALUE` or `NAME`.
+pub(crate) fn name_of(variable: &str) -> &str {
+    variable.split_once('=').map_or(variable, |(name, _)| name)
+}
+
 impl Target {
     pub(crate) fn timeout(&self) -> Option<Duration> {
         self.timeout_ms.map(Duration::from_millis)
+    }
+
+    /// Returns it with only the names of its variables, as a file may hold it. A value may be a secret.
+    pub(crate) fn without_values(&self) -> Self {
+        let env = self.env.iter().map(|variable| name_of(variable).into()).collect();
+        Self { env, ..self.clone() }
     }
 
     /// Returns its flags and its command, for a shell. `--no-breakpoints` is left to the caller, because a list of stalls excludes it.

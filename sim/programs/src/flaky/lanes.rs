@@ -12,19 +12,19 @@ use harness::{Date, Random};
 use super::{
     calendar::{self, ZONE},
     families::Families,
+    members::Member,
     options::Options,
-    plan::{Clock, Delays, Plan, Stalls, WallTime, derive},
-    record::{Activity, Outcome},
+    plan::{Clock, Plan, Stalls, WallTime, derive},
+    record::Outcome,
     report::Cause,
-    subject::Subject,
-    survey::{ClockProfile, MAX_SHARED_COST, Survey, TestProfile},
+    survey::{ClockProfile, MAX_SHARED_COST, TestProfile},
 };
 use crate::{
     exec::{
         runner::interface::{Order, Selection, Tests},
         schedule::UNTRACED_INTERVAL,
     },
-    supervision::stall::{DelayKind, Moments, Stalling},
+    supervision::stall::{Aim, DelayKind, Stalling},
 };
 
 /// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.
@@ -54,6 +54,8 @@ pub(super) enum Kind {
     Quiet,
     /// One test that has failed the first run, alone. It needs a pass to count as flaky.
     Suspect,
+    /// Each kind of stall in turn, for the code before, between and after the tests.
+    SetUp,
 }
 
 impl Kind {
@@ -66,7 +68,7 @@ impl Kind {
             Self::Order | Self::Repeat => 20.0,
             Self::Late => 14.0,
             Self::Clock | Self::SideBySide => 12.0,
-            Self::Quiet => 10.0,
+            Self::Quiet | Self::SetUp => 10.0,
             Self::Slow => 6.0,
             Self::Suspect => 3.0,
         }
@@ -76,7 +78,7 @@ impl Kind {
     fn shares_start(self, options: &Options) -> bool {
         match self {
             Self::Late | Self::Slow | Self::Race | Self::Quiet => true,
-            Self::Order | Self::SideBySide | Self::Clock | Self::Suspect => false,
+            Self::Order | Self::SideBySide | Self::Clock | Self::Suspect | Self::SetUp => false,
             // A search for random numbers needs one lane in which each run has new hash seeds.
             Self::Repeat => {
                 Self::Clock.is_wanted(options) || !options.causes.contains(&Cause::Random)
@@ -93,7 +95,7 @@ impl Kind {
             Self::Clock => has(Cause::Clock),
             Self::Late | Self::Slow => has_waits,
             Self::Race => has(Cause::Race),
-            Self::Quiet => has(Cause::Race) || has_waits,
+            Self::Quiet | Self::SetUp => has(Cause::Race) || has_waits,
         }
     }
 }
@@ -103,6 +105,9 @@ pub(super) struct Lane {
     pub(super) subject: usize,
     pub(super) kind: Kind,
     pub(super) tests: Tests,
+    /// With these, its first plan has all tests of its program that can run together, and precedes those of other lanes. So even
+    /// a short search disturbs each test.
+    pub(super) first_tests: Option<Tests>,
     pub(super) families: Families,
     /// Its share of the budget, relative to all other lanes.
     pub(super) weight: f64,
@@ -113,8 +118,7 @@ pub(super) struct Lane {
 pub(super) struct Source<'a> {
     pub(super) options: &'a Options,
     pub(super) date: Date,
-    pub(super) subject: &'a Subject,
-    pub(super) survey: &'a Survey,
+    pub(super) member: &'a Member,
 }
 
 /// Packs tests into groups that cost about `min_cost` each, so that the start of a run does not dominate it.
@@ -139,33 +143,43 @@ fn groups(tests: &[&TestProfile], min_cost: u64) -> Vec<(Tests, u64)> {
     groups.into_iter().map(|(names, cost)| (Tests::Only(names), cost)).collect()
 }
 
+fn is_fatal(test: &TestProfile) -> bool {
+    test.outcome.as_ref().is_some_and(Outcome::is_fatal)
+}
+
 impl Source<'_> {
-    /// Returns the kind, the tests and the cost of each lane. `is_wanted` restricts the tests that get lanes of their own.
-    fn lanes(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<(Kind, Tests, u64)> {
-        let Self { options, subject, survey, .. } = *self;
+    /// Returns the tests of the first run without some, if the runner can leave those out. Returns `None` if none is left.
+    fn all_except(&self, is_left_out: impl Fn(&TestProfile) -> bool) -> Option<Tests> {
+        let Member { subject, survey, .. } = self.member;
+        let left_out = survey.profiles.iter().filter(|test| is_left_out(test));
+        let left_out: BTreeSet<_> = left_out.map(|test| &test.name).collect();
+        if left_out.is_empty() || !subject.abilities.selects {
+            return Some(Tests::All);
+        }
+
+        let kept = survey.names.iter().filter(|name| !left_out.contains(name));
+        let kept: Vec<_> = kept.cloned().collect();
+        (!kept.is_empty()).then_some(Tests::Only(kept))
+    }
+
+    /// Returns the kind, the tests and the cost of each lane.
+    fn lanes(&self) -> Vec<(Kind, Tests, u64)> {
+        let options = self.options;
+        let Member { subject, survey, .. } = self.member;
+        let is_wanted = |name: &str| self.member.is_wanted(name);
         let abilities = subject.abilities;
-        let is_fatal = |test: &TestProfile| matches!(&test.outcome, Some(Outcome::Failed(failure)) if failure.is_fatal);
         let has_run = |test: &&TestProfile| !matches!(test.outcome, None | Some(Outcome::Skipped));
         let ran = Vec::from_iter(survey.profiles.iter().filter(has_run));
         let healthy = Vec::from_iter(ran.iter().copied().filter(|test| !is_fatal(test)));
 
         // A run of all tests leaves out those that would end it, and those that would take most of its time.
-        let is_left_out = |test: &&TestProfile| {
-            abilities.selects && (is_fatal(test) || test.cost > MAX_SHARED_COST)
-        };
-        let (left_out, shared): (Vec<_>, Vec<_>) = ran.iter().copied().partition(is_left_out);
-        let left_out = BTreeSet::from_iter(left_out.iter().map(|test| &test.name));
-        let all_cost = shared.iter().map(|test| test.cost).sum();
-        let all = if left_out.is_empty() {
-            Tests::All
-        } else {
-            Tests::Only(
-                survey.names.iter().filter(|name| !left_out.contains(name)).cloned().collect(),
-            )
-        };
+        let is_left_out = |test: &TestProfile| is_fatal(test) || test.cost > MAX_SHARED_COST;
+        let shared = ran.iter().filter(|test| !abilities.selects || !is_left_out(test));
+        let all_cost = shared.map(|test| test.cost).sum();
+        let all = self.all_except(is_left_out).or_else(|| self.all_except(is_fatal));
 
         let mut lanes = Vec::new();
-        if all != Tests::Only(Vec::new()) {
+        if let Some(all) = &all {
             let has_others = survey.names.len() > 1 && Kind::Order.is_wanted(options);
             let kind = if abilities.shuffles && has_others { Kind::Order } else { Kind::Repeat };
             lanes.push((kind, all.clone(), all_cost));
@@ -187,7 +201,7 @@ impl Source<'_> {
         let focused = if abilities.selects {
             groups(&focused, survey.start_cost)
         } else {
-            vec![(all, all_cost)]
+            vec![(Tests::All, all_cost)]
         };
         for (tests, cost) in focused {
             lanes.extend(
@@ -200,12 +214,19 @@ impl Source<'_> {
             lanes.extend(quiet.into_iter().map(|(tests, cost)| (Kind::Quiet, tests, cost)));
 
             let has_failed = |test: &&&TestProfile| {
-                matches!(test.outcome, Some(Outcome::Failed(_))) && is_wanted(&test.name)
+                test.outcome.as_ref().and_then(Outcome::problem).is_some() && is_wanted(&test.name)
             };
             let alone = |test: &&TestProfile| {
                 (Kind::Suspect, Tests::Only(vec![test.name.clone()]), test.cost)
             };
             lanes.extend(ran.iter().filter(has_failed).map(alone));
+        }
+
+        if let Some(all) = all.filter(|_| abilities.reports_begin && survey.has_concurrent_set_up())
+        {
+            let is_selection = *survey.tests() != Tests::All;
+            let tests = if is_selection { survey.tests().clone() } else { all };
+            lanes.push((Kind::SetUp, tests, all_cost));
         }
         lanes
     }
@@ -215,7 +236,8 @@ impl Source<'_> {
         let seed = |number| derive(self.options.seed, &format!("{position} {number}"));
         let first = lane.families.numbers(family).start;
         let drawn = Plan::baseline(self.date).all_redrawn(seed(first), self.date);
-        let drawn = drawn.sibling(seed(number)).with_tests(lane.tests.clone());
+        let tests = lane.first_tests.as_ref().filter(|_| number == 0).unwrap_or(&lane.tests);
+        let drawn = drawn.sibling(seed(number)).with_tests(tests.clone());
         let plan = self.disturbed(drawn, lane, seed(first), family);
 
         // The lanes take turns, so that the share is the same among their first families.
@@ -227,18 +249,17 @@ impl Source<'_> {
     /// whether its start is traced.
     fn disturbed(&self, plan: Plan, lane: &Lane, seed: u64, number: u64) -> Plan {
         let options = self.options;
+        let Member { subject, survey, .. } = self.member;
+        let plan = Plan { disturbs_set_up: lane.kind == Kind::SetUp, ..plan };
         let delayed = |kind, has_drawn_stalls| {
-            let max_us = options.max_delay.as_micros() as u64;
-            Stalls::Delayed(Delays {
-                kind,
-                max_us,
-                has_drawn_stalls,
-                moments: self.moments(&lane.tests),
-            })
+            survey.delayed(&plan, kind, options.max_delay, has_drawn_stalls)
         };
         let shuffled = Order::Shuffled(Random::new(seed, "order").random_range(1..1 << 31));
-        let selection =
-            |order, side_by_side| Selection { tests: lane.tests.clone(), order, side_by_side };
+        let selection = |order, side_by_side| Selection {
+            tests: plan.selection.tests.clone(),
+            order,
+            side_by_side,
+        };
         match lane.kind {
             // Of two tests, the reversed order has the other one first.
             Kind::Order if number == 0 => plan.with_selection(selection(Order::Reversed, false)),
@@ -246,7 +267,7 @@ impl Source<'_> {
             Kind::Repeat | Kind::Suspect => plan,
             Kind::SideBySide => {
                 // Neighbors meet in the given order, as in the user's own runs, and others only in a shuffle.
-                let is_shuffled = number % 3 == 2 && self.subject.abilities.shuffles;
+                let is_shuffled = number % 3 == 2 && subject.abilities.shuffles;
                 let plan = plan.with_selection(selection(
                     if is_shuffled { shuffled } else { Order::Given },
                     true,
@@ -254,50 +275,38 @@ impl Source<'_> {
                 if number.is_multiple_of(4) { plan } else { plan.with_stalls(Stalls::Drawn) }
             }
             Kind::Clock => {
-                let profile = self.survey.clock.as_ref().expect("the lane has a profile");
+                let profile = survey.clock.as_ref().expect("the lane has a profile");
                 let baseline = Plan::baseline(self.date).with_tests(lane.tests.clone());
                 self.boundary_clock(profile, number)
                     .map_or(plan, |clock| Plan { clock, ..baseline })
             }
+            // A sleep for a new worker is the most common wait, so not even a short search leaves that to chance.
+            Kind::Late if number == 0 => delayed(DelayKind::Late, false).aimed_at(Aim::Start),
             Kind::Late => {
-                let has_drawn_stalls = number % DRAWN_LATE_INTERVAL == DRAWN_LATE_INTERVAL - 1;
-                plan.with_stalls(delayed(DelayKind::Late, has_drawn_stalls))
+                delayed(DelayKind::Late, number % DRAWN_LATE_INTERVAL == DRAWN_LATE_INTERVAL - 1)
             }
-            Kind::Slow => plan.with_stalls(delayed(DelayKind::Slow, false)),
+            Kind::Slow => delayed(DelayKind::Slow, false),
             Kind::Race => plan.with_stalls(Stalls::Drawn),
-            Kind::Quiet => plan.with_stalls(match number % 4 {
-                _ if !Kind::Late.is_wanted(options) => Stalls::Drawn,
+            Kind::Quiet | Kind::SetUp if !Kind::Late.is_wanted(options) => {
+                plan.with_stalls(Stalls::Drawn)
+            }
+            Kind::Quiet => match number % 4 {
                 1 => delayed(DelayKind::Slow, false),
                 3 => delayed(DelayKind::Late, true),
-                _ => Stalls::Drawn,
-            }),
-        }
-    }
-
-    /// Returns the moments that some tests have had in their first run.
-    fn moments(&self, tests: &Tests) -> BTreeMap<String, Moments> {
-        let activities = &self.survey.activities;
-        let entry = |(name, activity): (&String, &Activity)| {
-            (
-                name.clone(),
-                Moments {
-                    starts: activity.threads,
-                    wake_ups: activity.waits,
-                    calls: activity.calls,
-                },
-            )
-        };
-        match tests {
-            Tests::Only(names) => {
-                names.iter().filter_map(|name| activities.get_key_value(name)).map(entry).collect()
-            }
-            _ => activities.iter().map(entry).collect(),
+                _ => plan.with_stalls(Stalls::Drawn),
+            },
+            Kind::SetUp => match number % 4 {
+                0 => delayed(DelayKind::Late, false),
+                1 => delayed(DelayKind::Slow, false),
+                2 => delayed(DelayKind::Late, true),
+                _ => plan.with_stalls(Stalls::Drawn),
+            },
         }
     }
 
     /// Divides the plans of a lane whose tests have some cost.
     fn families(&self, kind: Kind, cost: u64) -> Families {
-        let survey = self.survey;
+        let survey = &self.member.survey;
         let single = Families::single(survey.start_cost, cost);
         match (kind, &survey.clock) {
             _ if !survey.shares_start => single,
@@ -310,7 +319,7 @@ impl Source<'_> {
     /// Returns the number of boundaries: the end of a month, and perhaps the change to summer time.
     fn boundaries(&self) -> u64 {
         // A zone of the user's has its own changes, and its midnight is not ours.
-        let has_summer_time = !self.subject.program.invocation.variables.contains_key("TZ");
+        let has_summer_time = !self.member.subject.program.invocation.variables.contains_key("TZ");
         1 + u64::from(has_summer_time)
     }
 
@@ -355,18 +364,50 @@ fn offset_in_gap(reads: &[Duration], gap: usize) -> Duration {
     }
 }
 
-/// Returns the lanes of all programs. Those of one kind share its weight equally.
-pub(super) fn all(sources: &[Source<'_>], is_wanted: &dyn Fn(usize, &str) -> bool) -> Vec<Lane> {
+/// Returns the lanes of all programs.
+pub(super) fn all(sources: &[Source<'_>]) -> Vec<Lane> {
+    weighted(sources, sources.iter().map(Source::lanes))
+}
+
+/// Returns the lanes with stalls for some tests of each program, in runs that have all the tests before them.
+pub(super) fn behind_earlier_tests(sources: &[Source<'_>], dependent: &[Vec<String>]) -> Vec<Lane> {
+    let lanes_of = |(source, dependent): (&Source<'_>, &Vec<String>)| {
+        let profiles = &source.member.survey.profiles;
+        let Some(last) = profiles.iter().rposition(|test| dependent.contains(&test.name)) else {
+            return Vec::new();
+        };
+
+        let earlier = profiles[..=last].iter().filter(|test| !is_fatal(test));
+        let tests = Tests::Only(earlier.clone().map(|test| test.name.clone()).collect());
+        let cost = earlier.map(|test| test.cost).sum();
+        [Kind::Late, Kind::Race, Kind::Slow].map(|kind| (kind, tests.clone(), cost)).into()
+    };
+    weighted(sources, sources.iter().zip(dependent).map(lanes_of))
+}
+
+/// Takes the kind, the tests and the cost of each lane of each program. The lanes of one kind share its weight equally.
+fn weighted(
+    sources: &[Source<'_>],
+    programs: impl Iterator<Item = Vec<(Kind, Tests, u64)>>,
+) -> Vec<Lane> {
     let mut lanes = Vec::new();
     let mut counts: BTreeMap<Kind, f64> = BTreeMap::new();
-    for (subject, source) in sources.iter().enumerate() {
-        let own = source.lanes(&|test| is_wanted(subject, test));
-        for (kind, tests, cost) in
-            own.into_iter().filter(|(kind, ..)| kind.is_wanted(source.options))
-        {
+    for ((subject, source), own) in sources.iter().enumerate().zip(programs) {
+        for (kind, tests, cost) in own {
+            if !kind.is_wanted(source.options) {
+                continue;
+            }
+
             *counts.entry(kind).or_default() += 1.0;
-            let families = source.families(kind, cost);
-            lanes.push(Lane { subject, kind, tests, families, weight: kind.weight() });
+            let has_all_tests = matches!(kind, Kind::Order | Kind::Repeat);
+            lanes.push(Lane {
+                subject,
+                kind,
+                tests,
+                first_tests: source.all_except(is_fatal).filter(|_| has_all_tests),
+                families: source.families(kind, cost),
+                weight: kind.weight(),
+            });
         }
     }
 

@@ -3,25 +3,29 @@
 //! It runs the tests of the current directory under disturbances, and names the cause of each failure by experiment:
 //!
 //! ```no_run
-//! use programs::flaky::{Search, Verdict};
+//! use programs::flaky::Search;
 //!
 //! let report = Search::new(["python3", "-m", "pytest"]).seeds(200).run()?;
-//! let flaky: Vec<_> = report.tests.iter().filter(|test| test.verdict == Verdict::Flaky).collect();
-//! assert!(flaky.is_empty(), "{flaky:#?}");
+//! assert!(report.has_passed(), "{report:#?}");
 //! # Ok::<(), programs::exec::Error>(())
 //! ```
 //!
 //! `docs/internals/flaky.md` describes the algorithm.
 
+mod activity;
 mod builder;
 mod calendar;
+mod decoder;
 mod diagnosis;
+mod ending;
 mod families;
 mod lanes;
 mod lines;
+mod members;
 pub(crate) mod options;
 mod origin;
 mod plan;
+mod preparation;
 mod queue;
 mod record;
 pub(crate) mod replay;
@@ -29,9 +33,13 @@ mod report;
 mod run;
 pub(crate) mod saved;
 pub(crate) mod search;
+mod series;
+mod set_up;
 mod subject;
 mod survey;
 mod tally;
+pub(crate) mod trust;
+mod values;
 mod verdicts;
 mod watcher;
 

@@ -32,6 +32,8 @@ pub(crate) struct Options {
     pub(crate) shard: Shard,
     pub(crate) jobs: usize,
     pub(crate) max_delay: Duration,
+    /// The margin from which the user excuses a wait. The experiments then take more care that none is overstated.
+    pub(crate) tolerance: Option<Duration>,
     pub(crate) causes: BTreeSet<Cause>,
     /// The name of the wanted test, or a part of the names of several.
     pub(crate) test: Option<String>,
@@ -62,12 +64,18 @@ impl Options {
             shard: Shard { index: 0, count: 1 },
             jobs: job_count(None),
             max_delay: DEFAULT_MAX_DELAY,
+            tolerance: None,
             causes: CAUSES.into(),
             test: None,
             shrink_time: None,
             has_prefix_cache: true,
             directory: None,
         }
+    }
+
+    /// Returns whether failures with a cause count. One without a known cause may have any.
+    pub(super) fn wants(&self, cause: Cause) -> bool {
+        cause == Cause::Unknown || self.causes.contains(&cause)
     }
 
     pub(super) fn time_limit(&self) -> Option<Duration> {

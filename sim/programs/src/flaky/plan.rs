@@ -1,6 +1,7 @@
 //! The plan of a run of tests. It has five independent parts, and the cause of a failure is the part that it needs.
 //!
-//! Only a plan's [`Family`] acts before its first test. So the runs of one family can branch from one start of their runner.
+//! Only a plan's [`Family`] acts before its first test, unless it disturbs the set-up. So the runs of one family can branch from one
+//! start of their runner.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::calendar::{self, DAY};
 use crate::{
     exec::runner::interface::{Selection, Tests},
-    supervision::stall::{Delay, DelayKind, Moments, Stall, Stalling},
+    supervision::stall::{Aim, Delay, DelayKind, Moments, Stall, Stalling},
 };
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,6 +33,9 @@ pub(super) struct Plan {
     /// Whether Python and Java report their source lines. That changes the run, so a plan without stalls never has it.
     #[serde(default)]
     pub(super) traces_lines: bool,
+    /// Whether its stalls start with the program, and its delays go to the code before and after each test instead of to the test.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) disturbs_set_up: bool,
     pub(super) stalls: Stalls,
     pub(super) selection: Selection,
     pub(super) clock: Clock,
@@ -60,7 +64,7 @@ pub(super) enum Stalls {
     Listed(Vec<Stall>),
 }
 
-/// One delay in each test.
+/// One delay in each test, or after each and before the first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Delays {
@@ -138,6 +142,7 @@ impl Plan {
             boot_threads: None,
             boot_entropy: None,
             traces_lines: false,
+            disturbs_set_up: false,
             stalls: Stalls::None,
             selection: Selection::default(),
             clock: Clock { start: WallTime(start), zone: None, steps: BTreeMap::new() },
@@ -158,6 +163,23 @@ impl Plan {
     /// Draws another plan of its family.
     pub(super) fn sibling(&self, seed: u64) -> Self {
         self.with_seeds(draw(seed, "threads"), draw(seed, "entropy"))
+    }
+
+    /// Gives each of its delays an aim.
+    pub(super) fn aimed_at(mut self, aim: Aim) -> Self {
+        if let Stalls::Delayed(delays) = &mut self.stalls {
+            for moments in delays.moments.values_mut() {
+                moments.aim = Some(aim);
+            }
+        }
+        self
+    }
+
+    /// Returns the number of the positions that [`Aim::WakeUp`] can have in any of its delays.
+    pub(super) fn wake_ups(&self) -> u64 {
+        let Stalls::Delayed(delays) = &self.stalls else { return 0 };
+        let counts = delays.moments.values().map(|moments| moments.starts + moments.wake_ups);
+        counts.max().unwrap_or(0)
     }
 
     /// Replaces its seeds from the first test on, and so stays in its family.
@@ -227,6 +249,17 @@ impl Plan {
         self.with_selection(Selection { tests, ..self.selection.clone() })
     }
 
+    pub(super) fn rename_tests(&mut self, rename: impl Fn(&str) -> String) {
+        if let Tests::Only(tests) | Tests::Except(tests) = &mut self.selection.tests {
+            *tests = tests.iter().map(|test| rename(test)).collect();
+        }
+        if let Stalls::Delayed(Delays { moments, .. }) = &mut self.stalls {
+            *moments = moments.iter().map(|(test, moments)| (rename(test), *moments)).collect();
+        }
+        self.clock.steps =
+            self.clock.steps.iter().map(|(test, time)| (rename(test), *time)).collect();
+    }
+
     /// Moves every time of its clock.
     pub(super) fn with_times(&self, change: impl Fn(Duration) -> Duration) -> Self {
         let mut plan = self.clone();
@@ -248,7 +281,7 @@ impl Plan {
         }
     }
 
-    /// Returns the delay of a test, which does not depend on the other tests of the run.
+    /// Returns the delay of a test, or of the set-up that follows it. It does not depend on the other tests of the run.
     pub(super) fn delay_of(&self, test: &str) -> Option<Delay> {
         let Stalls::Delayed(delays) = &self.stalls else { return None };
         Some(Delay {

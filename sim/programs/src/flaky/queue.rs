@@ -15,6 +15,8 @@ const SECONDS_PER_CALL: f64 = 30e-6;
 struct Account {
     weight: f64,
     families: Families,
+    /// Whether its first family goes before those of other lanes.
+    goes_first: bool,
     /// The charge for a family, in system calls.
     charge_for: fn(Families, u64) -> u64,
     /// The number of the families that have been dealt, and the sum of their charges.
@@ -28,6 +30,10 @@ struct Account {
 impl Account {
     /// Returns the time that it would have used after its next family, relative to its share.
     fn finish(&self) -> f64 {
+        if self.goes_first && self.started == 0 {
+            return 0.0;
+        }
+
         let seconds_per_call = match self.measured_cost {
             0 => SECONDS_PER_CALL,
             cost => self.measured.as_secs_f64() / cost as f64,
@@ -61,6 +67,7 @@ impl<'a> Queue<'a> {
         let account = |lane: &Lane| Account {
             weight: lane.weight,
             families: lane.families,
+            goes_first: lane.first_tests.is_some(),
             charge_for,
             started: 0,
             started_cost: 0,
@@ -132,8 +139,14 @@ mod tests {
 
     /// Returns the runs that a cold lane gets beside one of the same weight whose runs share their start.
     fn runs_of_cold_lane(cold: Families, seeds: u64) -> usize {
-        let lane =
-            |kind, families| Lane { subject: 0, kind, tests: Tests::All, families, weight: 1.0 };
+        let lane = |kind, families| Lane {
+            subject: 0,
+            kind,
+            tests: Tests::All,
+            first_tests: None,
+            families,
+            weight: 1.0,
+        };
         let lanes = [lane(Kind::Clock, cold), lane(Kind::Race, Families::growing(START_COST, 0))];
         let options = Options { seeds: Some(seeds), ..Options::new(Target::default()) };
 

@@ -29,10 +29,30 @@ pub struct Report {
     pub is_interrupted: bool,
     /// The tests, in their given order.
     pub tests: Vec<TestReport>,
-    /// The failures that belong to no test, such as a file of tests that cannot be imported.
+    /// The failures that belong to no test and occur in every run, such as a file of tests that cannot be imported.
     pub errors: Vec<String>,
-    /// The causes that the search could not try, and the calls that the simulator has refused.
+    /// The reasons, beside those of single tests, for which the search cannot give a pass, such as a run without a result.
+    #[serde(default)]
+    pub obstacles: Vec<String>,
+    /// The calls that the simulator has refused, and other remarks that leave the verdict as it is.
     pub not_checked: Vec<String>,
+}
+
+impl Report {
+    /// Returns whether some test has passed, all others are skipped, and nothing has failed or is missing. `orrery-sim flaky` then
+    /// exits with 0.
+    pub fn has_passed(&self) -> bool {
+        let mut verdicts = self.tests.iter().map(|test| test.verdict);
+        self.is_complete()
+            && self.errors.is_empty()
+            && verdicts.clone().any(|verdict| verdict == Verdict::Passed)
+            && verdicts.all(|verdict| matches!(verdict, Verdict::Passed | Verdict::Skipped))
+    }
+
+    /// Returns whether the search as a whole has done its work. Each test has a verdict of its own.
+    pub(crate) fn is_complete(&self) -> bool {
+        !self.is_interrupted && self.obstacles.is_empty()
+    }
 }
 
 /// The verdict on one test.
@@ -49,9 +69,9 @@ pub struct TestReport {
     pub saved_rate: Option<Rate>,
     /// Whether it uses threads, processes, timers or randomness, and so has had more runs.
     pub is_focused: bool,
-    /// The distinct causes of a flaky test, or the failure of a broken one.
+    /// The distinct causes of a flaky test, the failure of a broken one, or the limit that one has met.
     pub findings: Vec<Finding>,
-    /// For a broken test, the calls that the simulator has refused while it ran.
+    /// The calls and the connections that the simulator has refused in a run that it has not passed.
     pub refused: Vec<String>,
 }
 
@@ -60,16 +80,18 @@ pub struct TestReport {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Verdict {
-    /// It has passed every run.
+    /// It has passed every run, some of which had a disturbance.
     Passed,
     /// It has passed some runs, and failed others.
     Flaky,
-    /// It has failed every run, so it is set aside.
+    /// It has failed every run.
     Broken,
     /// The runner has skipped it.
     Skipped,
-    /// The search has ended before its turn.
+    /// It has had no run with a disturbance.
     NotRun,
+    /// A limit of the simulation has ended one of its runs, or it has skipped itself after a refused connection.
+    Limited,
 }
 
 /// The share of a test's runs that have failed.
@@ -81,6 +103,17 @@ pub struct Rate {
     pub failures: u64,
     /// The number of runs in which it has passed or failed.
     pub runs: u64,
+}
+
+impl Rate {
+    /// With this many expected failures, a test that is still flaky passes every run in one search of 20.
+    const MIN_EXPECTED_FAILURES: u128 = 3;
+
+    /// Returns whether a test with this rate would hardly pass some number of runs.
+    pub(crate) fn is_refuted_by(self, passes: u64) -> bool {
+        u128::from(passes) * u128::from(self.failures)
+            >= Self::MIN_EXPECTED_FAILURES * u128::from(self.runs)
+    }
 }
 
 /// The part of a run's plan that a failure needs.

@@ -1,18 +1,20 @@
 //! One run of a plan. It follows the runner's events, and disturbs each test as that begins.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     time::Duration,
 };
 
-use console::strip_ansi_codes;
-
 use super::{
-    lines::{Lines, keep_last},
+    activity::Activity,
+    decoder::Decoder,
+    ending::{Blame, Circumstances},
     options::Meter,
     plan::{Plan, derive},
-    record::{Activity, Failure, Outcome, Record, TestRun, WHOLE, identity_of},
+    record::{Failure, MAX_MESSAGE_BYTES, Outcome, Record, TestRun, WHOLE, cut},
     report::Period,
+    set_up::SetUp,
     subject::Subject,
 };
 use crate::{
@@ -21,7 +23,7 @@ use crate::{
         job::{Execution, scheduler_seed_of},
         race::describe,
         runner::{
-            interface::{Instrumentation, Tests},
+            interface::Tests,
             report::{Stream, TestEvent},
         },
     },
@@ -33,12 +35,11 @@ const MAX_TESTS: usize = 200_000;
 const MAX_NAME_BYTES: usize = 4 << 10;
 const MAX_ERRORS: usize = 20;
 const MAX_REFUSALS: usize = 4;
-/// The size of a message, and of the end of an output. After the first few failures of a run, a message keeps only its start.
-const MAX_MESSAGE_BYTES: usize = 4 << 10;
+/// After the first few failures of a run, a message keeps only its start.
 const MAX_FULL_MESSAGES: usize = 1_000;
 const MAX_SHORT_MESSAGE_BYTES: usize = 200;
 
-/// A test that has begun and not ended, with the totals of the machine at its begin.
+/// A test that has begun and not ended, or the set-up that follows one, with the totals of the machine at its begin.
 struct Running {
     index: usize,
     usage: Usage,
@@ -54,39 +55,30 @@ pub(super) struct Run<'a> {
     is_branch: bool,
     plan: &'a Plan,
     execution: Execution<'a>,
-    instrumentation: Option<Instrumentation>,
-    /// The incomplete lines of the standard output, the standard error and the events.
-    lines: [Lines; 3],
-    /// The end of both outputs since the latest begin of a test.
-    output: VecDeque<u8>,
+    decoder: Decoder,
 
     tests: Vec<TestRun>,
     indexes: BTreeMap<String, usize>,
     running: Vec<Running>,
+    /// The time in which no test runs, if this is one.
+    set_up: Option<Running>,
     begins: u64,
+    /// The number of threads that have lived at the first begin.
+    first_live_threads: usize,
     failures: usize,
+    /// The first limit of ours that has made a call fail.
+    limit: Option<String>,
     /// The uptime of the latest event.
     last_event: Duration,
     listed: Vec<String>,
+    declared_order: Vec<(String, String)>,
     errors: Vec<String>,
     timeline: Vec<Period>,
 }
 
-fn cut(mut text: String, limit: usize) -> String {
-    text.truncate(text.floor_char_boundary(limit));
-    text.shrink_to_fit();
-    text
-}
-
-/// Describes the ending of a run as the failure of the test that was running.
-fn describe_ending(ending: &Ending) -> String {
-    match ending {
-        Ending::TimedOut(limit) => {
-            format!(
-                "it has not ended within {limit:?} of simulated time; if it needs longer, raise --timeout"
-            )
-        }
-        _ => ending.to_string().replacen("the command", "its program", 1),
+fn note_refusal(refusals: &mut Vec<String>, refusal: &String) {
+    if refusals.len() < MAX_REFUSALS && !refusals.contains(refusal) {
+        refusals.push(refusal.clone());
     }
 }
 
@@ -107,62 +99,48 @@ impl<'a> Run<'a> {
             is_branch: false,
             plan,
             execution,
-            instrumentation: subject.instrument(&plan.selection),
-            lines: Default::default(),
-            output: VecDeque::new(),
+            decoder: Decoder::new(subject.instrument(&plan.selection)),
             tests: vec![TestRun { name: WHOLE.into(), ..TestRun::default() }],
             indexes: [(WHOLE.into(), 0)].into(),
             running: Vec::new(),
+            set_up: None,
             begins: 0,
+            first_live_threads: 0,
             failures: 0,
+            limit: None,
             last_event: Duration::ZERO,
             listed: Vec::new(),
+            declared_order: Vec::new(),
             errors: Vec::new(),
             timeline: Vec::new(),
         }
     }
 
     pub(super) fn run_to_end(mut self, is_cancelled: &dyn Fn() -> bool) -> Result<Record, String> {
-        let files = self.instrumentation.as_ref().map_or(&[][..], |changes| &changes.files);
-        let installed = self.execution.supervisor.begin_watch(files);
+        let installed = self.execution.supervisor.begin_watch(self.decoder.files());
         installed.map_err(|error| format!("cannot install the runner's plug-in: {error}"))?;
         self.tests[0].wall_start = self.execution.epoch;
-        if !self.subject.abilities.reports_begin {
+        if self.subject.abilities.reports_begin {
+            self.begin_set_up(0);
+        } else {
             self.begin(0);
         }
 
-        let timeout = self.subject.timeout;
-        let ending = loop {
-            if is_cancelled() {
-                return Err("the run was cancelled".into());
-            }
-
-            let (events, ending) = self.execution.step()?;
-            for event in events {
-                self.read(event);
-            }
-
-            let is_overdue = self.execution.supervisor.usage().uptime > self.last_event + timeout;
-            if let Some(ending) = ending.or(is_overdue.then_some(Ending::TimedOut(timeout))) {
-                self.read_report(&ending);
-                self.blame(&ending);
-                break ending;
-            }
-            if self.skips_teardown && self.has_only_teardown_left() {
-                break Ending::Exited(0);
-            }
-        };
+        let ending = self.follow(is_cancelled)?;
+        let is_cancelled = ending.is_none();
+        let ending = ending.unwrap_or(Ending::Exited(0));
 
         if !self.subject.has_single_tests {
             self.meter.update(|progress| progress.results += 1);
         }
 
-        let output = self.output_text();
+        let output = self.decoder.output();
         let cost = self.execution.cost;
         let mut run = self.execution.finish(ending, &mut |_| Ok(()));
         Ok(Record {
             tests: self.tests,
             listed: self.listed,
+            declared_order: self.declared_order,
             errors: self.errors,
             ending: run.output.ending.clone(),
             output,
@@ -171,13 +149,52 @@ impl<'a> Run<'a> {
             cost,
             hash: run.output.hash,
             is_branch: self.is_branch,
+            is_cancelled,
             recorded: run.recorded.take(),
             details: describe(run),
             timeline: self.timeline,
         })
     }
 
-    /// Returns whether each selected test has its result, and none has failed. The rest of the run may add to a failure.
+    /// Reads the events of the run, and returns its ending, unless it is cancelled.
+    fn follow(&mut self, is_cancelled: &dyn Fn() -> bool) -> Result<Option<Ending>, String> {
+        let timeout = self.subject.timeout;
+        while !is_cancelled() {
+            // A signal may also have reached the programs, so the step in which it has come shows nothing. The supervisor
+            // leaves that step by unwinding, which must not take the results so far with it.
+            let calls = self.execution.supervisor.usage().calls;
+            let step = catch_unwind(AssertUnwindSafe(|| self.execution.step()));
+            if is_cancelled() {
+                break;
+            }
+
+            let (mut events, mut ending) = step.unwrap_or_else(|panic| resume_unwind(panic))?;
+            self.note_wait_of_set_up(calls);
+
+            // One long sleep can end far behind the deadline, and what follows it comes too late.
+            if self.execution.supervisor.usage().uptime > self.last_event + timeout {
+                events.clear();
+                ending = Some(Ending::TimedOut(timeout));
+            }
+            for event in events {
+                self.read(event);
+            }
+
+            if let Some(ending) = ending {
+                let events = self.decoder.finish(&ending, &mut self.execution.supervisor);
+                self.apply_all(events);
+                self.blame(&ending);
+                return Ok(Some(ending));
+            }
+            if self.skips_teardown && self.has_only_teardown_left() {
+                return Ok(Some(Ending::Exited(0)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether each selected test has its result, and none has failed or left a thread behind. The rest of the run may
+    /// add to a failure, or have a check for leaks.
     fn has_only_teardown_left(&self) -> bool {
         let Tests::Only(selected) = &self.plan.selection.tests else { return false };
         let has_result = |name: &String| {
@@ -186,7 +203,8 @@ impl<'a> Run<'a> {
         self.running.is_empty()
             && self.failures == 0
             && self.errors.is_empty()
-            && self.instrumentation.as_ref().is_some_and(|changes| changes.report_path.is_none())
+            && self.execution.supervisor.usage().live_threads <= self.first_live_threads
+            && self.decoder.has_results_at_once()
             && selected.iter().rev().all(has_result)
     }
 
@@ -195,66 +213,39 @@ impl<'a> Run<'a> {
             Event::Stdout(bytes) => self.read_output(Stream::Stdout, &bytes),
             Event::Stderr(bytes) => self.read_output(Stream::Stderr, &bytes),
             Event::Report(bytes) => {
-                for line in self.lines[2].extend(&bytes) {
-                    let invalid = |error| TestEvent::Error {
-                        message: format!(
-                            "the runner's plug-in has written an invalid event: {error}"
-                        ),
-                    };
-                    self.apply(serde_json::from_str(&line).unwrap_or_else(invalid));
-                }
+                let events = self.decoder.read_plug_in(&bytes);
+                self.apply_all(events);
             }
             Event::Gap(gap) => {
                 for running in &self.running {
-                    let refused = &mut self.tests[running.index].refused;
-                    if refused.len() < MAX_REFUSALS && !refused.contains(&gap) {
-                        refused.push(gap.clone());
-                    }
+                    note_refusal(&mut self.tests[running.index].refused, &gap);
                 }
             }
+            Event::Refusal(refusal) => {
+                for running in self.running.iter().filter(|running| running.index > 0) {
+                    let test = &mut self.tests[running.index];
+                    note_refusal(&mut test.missing_servers, &refusal);
+                }
+                if self.running.iter().all(|running| running.index == 0) {
+                    note_refusal(&mut self.tests[0].missing_servers, &refusal);
+                }
+            }
+            Event::Retraction(text) => {
+                for index in self.running.iter().map(|running| running.index).chain([0]) {
+                    self.tests[index].missing_servers.retain(|refusal| *refusal != text);
+                }
+            }
+            Event::Limit(limit) => _ = self.limit.get_or_insert(limit),
             Event::Call(_) | Event::Core(_) => {}
         }
     }
 
     fn read_output(&mut self, stream: Stream, bytes: &[u8]) {
-        keep_last(&mut self.output, bytes, MAX_MESSAGE_BYTES);
-        let Some(changes) = &mut self.instrumentation else { return };
-
-        let mut events = Vec::new();
-        for line in self.lines[stream as usize].extend(bytes) {
-            changes.reader.read_line(stream, &line, &mut events);
-        }
-        for event in events {
-            self.apply(event);
-        }
+        let events = self.decoder.read_output(stream, bytes);
+        self.apply_all(events);
     }
 
-    fn read_report(&mut self, ending: &Ending) {
-        let Some(changes) = &mut self.instrumentation else { return };
-
-        let mut events = Vec::new();
-        for stream in [Stream::Stdout, Stream::Stderr] {
-            if let Some(line) = self.lines[stream as usize].take_rest() {
-                changes.reader.read_line(stream, &line, &mut events);
-            }
-        }
-
-        // The reader knows whether a missing report is an error.
-        let files = match changes
-            .report_path
-            .as_ref()
-            .map(|path| self.execution.supervisor.read_report(path))
-        {
-            Some(Ok(files)) => files,
-            Some(Err(error)) if error.kind() != std::io::ErrorKind::NotFound => {
-                events.push(TestEvent::Error {
-                    message: format!("cannot read the runner's report: {error}"),
-                });
-                Vec::new()
-            }
-            _ => Vec::new(),
-        };
-        changes.reader.finish(ending, &files, &mut events);
+    fn apply_all(&mut self, events: Vec<TestEvent>) {
         for event in events {
             self.apply(event);
         }
@@ -265,10 +256,15 @@ impl<'a> Run<'a> {
         let (test, outcome) = match event {
             TestEvent::Listed { test } => {
                 self.listed
-                    .extend((self.listed.len() < MAX_TESTS).then(|| cut(test, MAX_NAME_BYTES)));
+                    .extend((self.listed.len() < MAX_TESTS).then(|| cut(&test, MAX_NAME_BYTES)));
                 return;
             }
-            TestEvent::Error { message } => return self.note_error(message),
+            TestEvent::Follows { test, predecessor } => {
+                let pair = (cut(&test, MAX_NAME_BYTES), cut(&predecessor, MAX_NAME_BYTES));
+                self.declared_order.extend((self.declared_order.len() < MAX_TESTS).then_some(pair));
+                return;
+            }
+            TestEvent::Error { message } => return self.note_error(&message),
             TestEvent::Begin { test } => {
                 if let Some(index) = self.index_of(test) {
                     self.begin(index);
@@ -286,9 +282,10 @@ impl<'a> Run<'a> {
                 } else {
                     MAX_MESSAGE_BYTES
                 };
-                let message = cut(strip_ansi_codes(message.trim()).into_owned(), limit);
-                let place = place.map(|place| cut(place, MAX_SHORT_MESSAGE_BYTES));
-                (test, Some(Outcome::Failed(Failure { message, place, is_fatal })))
+                let place = place.map(|place| cut(&place, MAX_SHORT_MESSAGE_BYTES));
+                let mut failure = Failure::new(&message, place, is_fatal);
+                failure.message = cut(&failure.message, limit);
+                (test, Some(self.excused(Outcome::Failed(failure))))
             }
         };
 
@@ -297,31 +294,45 @@ impl<'a> Run<'a> {
 
         // A test may have several results, as for its body and for its clean-up. The first failure stands.
         let test = &mut self.tests[index];
-        if outcome.is_some() && test.failure().is_none() {
+        if outcome.is_some() && !test.has_problem() {
             test.outcome = outcome;
             self.meter.update(|progress| progress.results += 1);
         }
     }
 
-    fn note_error(&mut self, message: String) {
-        let message = cut(strip_ansi_codes(message.trim()).into_owned(), MAX_MESSAGE_BYTES);
-        if self.errors.len() < MAX_ERRORS && !self.errors.contains(&message) {
-            self.errors.push(message);
+    /// Blames a failure on the limit that has preceded it, if one has.
+    fn excused(&self, outcome: Outcome) -> Outcome {
+        match (outcome, &self.limit) {
+            (Outcome::Failed(failure), Some(limit)) => {
+                let message = format!("{limit}\n{}", failure.message);
+                Outcome::Limited(Failure::new(&message, None, failure.is_fatal))
+            }
+            (outcome, _) => outcome,
+        }
+    }
+
+    fn note_error(&mut self, message: &str) {
+        match self.excused(Outcome::Failed(Failure::new(message, None, false))) {
+            Outcome::Failed(Failure { message, .. }) => {
+                if self.errors.len() < MAX_ERRORS && !self.errors.contains(&message) {
+                    self.errors.push(message);
+                }
+            }
+            limited => self.tests[0].outcome = Some(limited),
         }
     }
 
     /// Returns the position of a test, which may be new, unless there are too many.
     fn index_of(&mut self, name: String) -> Option<usize> {
-        let name = cut(name, MAX_NAME_BYTES);
+        let name = cut(&name, MAX_NAME_BYTES);
         let uptime = self.execution.supervisor.usage().uptime;
         self.last_event = uptime;
         if let Some(index) = self.indexes.get(&name) {
             return Some(*index);
         }
         if self.tests.len() > MAX_TESTS {
-            self.note_error(format!(
-                "a program may have at most {MAX_TESTS} tests, and the others are not checked"
-            ));
+            let limit = format!("a program may have at most {MAX_TESTS} tests; name fewer");
+            self.tests[0].outcome = Some(Outcome::Limited(Failure::new(&limit, None, false)));
             return None;
         }
 
@@ -336,24 +347,63 @@ impl<'a> Run<'a> {
         Some(self.tests.len() - 1)
     }
 
+    /// Makes the seeds and the stalls of the plan take over from those of its family.
+    fn begin_stalls(&mut self) {
+        let supervisor = &mut self.execution.supervisor;
+        self.is_branch = supervisor.branch(scheduler_seed_of(self.plan.threads.into()));
+        supervisor.stall_threads(&self.plan.stalling(), self.explained.is_some());
+    }
+
+    /// Begins the time without a test that follows the one at an index, or that precedes the first.
+    fn begin_set_up(&mut self, index: usize) {
+        if self.plan.disturbs_set_up {
+            if index == 0 {
+                self.begin_stalls();
+            }
+            let supervisor = &mut self.execution.supervisor;
+            supervisor.begin_test(derive(self.plan.entropy.into(), &format!("set-up {index}")));
+            supervisor.delay_threads(self.plan.delay_of(&self.tests[index].name));
+        }
+
+        let usage = self.execution.supervisor.usage();
+        self.tests[index].set_up_after = SetUp::default();
+        self.set_up = Some(Running { index, usage, cost: self.execution.cost });
+    }
+
+    /// Follows the set-up, if no test runs. `calls` is the total of the machine before its latest step.
+    fn note_wait_of_set_up(&mut self, calls: u64) {
+        let Some(set_up) = &self.set_up else { return };
+        let usage = self.execution.supervisor.usage();
+        let activity = Activity::between(set_up.usage, usage, self.execution.cost - set_up.cost);
+        self.tests[set_up.index]
+            .set_up_after
+            .follow(calls.saturating_sub(set_up.usage.calls), activity);
+    }
+
     /// Applies the plan's disturbances of a test. One that has paused begins again.
     fn begin(&mut self, index: usize) {
         self.running.retain(|running| running.index != index);
+
+        // In most plans the start of the runner gets no stall, so that all of them can pay, and so that a family shares it.
+        let has_disturbed_set_up =
+            self.plan.disturbs_set_up && self.subject.abilities.reports_begin;
+        self.set_up = None;
+        if self.begins == 0 {
+            self.first_live_threads = self.execution.supervisor.usage().live_threads;
+            if !has_disturbed_set_up {
+                self.begin_stalls();
+            }
+        }
+        self.begins += 1;
+
         let supervisor = &mut self.execution.supervisor;
         let usage = supervisor.usage();
         let test = &mut self.tests[index];
 
-        // The start of the runner gets no stall, so that all of them can pay, and so that a family shares it.
-        if self.begins == 0 {
-            self.is_branch = supervisor.branch(scheduler_seed_of(self.plan.threads.into()));
-            supervisor.stall_threads(&self.plan.stalling(), self.explained.is_some());
-        }
-        self.begins += 1;
-
         // A test that runs twice must not get the same random numbers twice.
         let repetition = if test.outcome.is_some() { self.begins << 32 } else { 0 };
         supervisor.begin_test(derive(u64::from(self.plan.entropy) + repetition, &test.name));
-        supervisor.delay_threads(self.plan.delay_of(&test.name));
+        supervisor.delay_threads(self.plan.delay_of(&test.name).filter(|_| !has_disturbed_set_up));
         if let Some(step) = self.plan.clock.steps.get(&test.name) {
             self.execution.epoch = step.0.saturating_sub(usage.uptime);
         }
@@ -362,7 +412,7 @@ impl<'a> Run<'a> {
         if self.explained == Some(&test.name) {
             supervisor.take_spans();
         }
-        self.output.clear();
+        self.decoder.clear_output();
 
         test.uptimes = usage.uptime..usage.uptime;
         test.wall_start = self.execution.epoch + usage.uptime;
@@ -374,7 +424,8 @@ impl<'a> Run<'a> {
         let Some(position) = self.running.iter().position(|running| running.index == index) else {
             return;
         };
-        let Running { usage: before, cost, .. } = self.running.remove(position);
+        let running = self.running.remove(position);
+        let before = running.usage;
         let supervisor = &mut self.execution.supervisor;
         let after = supervisor.usage();
         if self.running.is_empty() {
@@ -383,14 +434,7 @@ impl<'a> Run<'a> {
 
         let test = &mut self.tests[index];
         test.uptimes.end = after.uptime;
-        test.activity = Activity {
-            threads: after.threads - before.threads,
-            calls: after.calls - before.calls,
-            waits: after.waits - before.waits,
-            random_draws: after.random_draws - before.random_draws,
-            idle: (after.uptime - before.uptime).saturating_sub(after.busy - before.busy),
-            cost: self.execution.cost - cost,
-        };
+        test.activity = Activity::between(before, after, self.execution.cost - running.cost);
         let reads = supervisor.take_wall_reads().into_iter();
         test.wall_reads = reads.filter_map(|uptime| uptime.checked_sub(before.uptime)).collect();
 
@@ -406,79 +450,37 @@ impl<'a> Run<'a> {
             });
             self.timeline = periods.collect();
         }
-    }
-
-    fn output_text(&mut self) -> String {
-        strip_ansi_codes(String::from_utf8_lossy(self.output.make_contiguous()).trim()).into_owned()
+        if self.running.is_empty() && index > 0 {
+            self.begin_set_up(index);
+        }
     }
 
     /// Gives the ending of the run to the test that was running, or else to the whole program.
     fn blame(&mut self, ending: &Ending) {
-        let running = Vec::from_iter(self.running.iter().map(|running| running.index));
+        let mut running: Vec<_> = self.running.iter().map(|running| running.index).collect();
         for index in &running {
             self.end(*index);
         }
+        running.retain(|index| *index > 0);
 
-        // All tests that still run share a hang, but a crash has only one culprit.
-        let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
-        let single = Vec::from_iter(running.into_iter().filter(|index| *index > 0));
-        let is_blamed = !single.is_empty() && (is_stuck || single.len() == 1);
-        let output = self.output_text();
-        if is_blamed {
-            let message = cut(format!("{}\n{output}", describe_ending(ending)), MAX_MESSAGE_BYTES);
-            for index in single {
-                let failure = Failure { message: message.clone(), place: None, is_fatal: true };
-                self.tests[index].outcome = Some(Outcome::Failed(failure));
-            }
-            return;
-        }
-        self.tests[0].outcome = self.outcome_of_whole(ending, &output, !single.is_empty());
-    }
-
-    fn outcome_of_whole(
-        &self,
-        ending: &Ending,
-        output: &str,
-        has_running_tests: bool,
-    ) -> Option<Outcome> {
-        let subject = self.subject;
-        let failed = |message| {
-            Some(Outcome::Failed(Failure {
-                message: cut(message, MAX_MESSAGE_BYTES),
-                place: None,
-                is_fatal: false,
-            }))
+        let circumstances = Circumstances {
+            ending,
+            output: &self.decoder.output(),
+            running_tests: running.len(),
+            has_failed_test: self.tests.iter().any(TestRun::has_problem),
+            has_error: !self.errors.is_empty(),
+            has_single_tests: self.subject.has_single_tests,
         };
-
-        let is_new = |error: &&String| !subject.known_errors.contains(&identity_of(error));
-        if let Some(error) = self.errors.iter().find(is_new) {
-            return failed(error.clone());
-        }
-
-        // A failed test often leaves a thread or a server behind, which then keeps the runner from ending.
-        let has_failed_test = self.tests.iter().any(|test| test.failure().is_some());
-        let is_stuck = matches!(ending, Ending::Deadlocked | Ending::TimedOut(_));
-        if is_stuck && has_failed_test {
-            return None;
-        }
-        if !matches!(ending, Ending::Exited(_)) || has_running_tests {
-            return failed(format!("{ending}\n{output}"));
-        }
-
-        let has_explanation = has_failed_test || !self.errors.is_empty();
-        if ending.is_success() || has_explanation {
-            return Some(Outcome::Passed);
-        }
-
-        // A check of the entire suite, such as that of its coverage, may fail for a part.
-        if self.plan.selection.tests != Tests::All {
-            return None;
-        }
-        match output.lines().next_back() {
-            Some(last_line) if !subject.has_single_tests => {
-                failed(format!("{last_line}\n{ending}\n{output}"))
+        match circumstances.blame() {
+            Blame::Tests(outcome) => {
+                for index in running {
+                    self.tests[index].outcome = Some(self.excused(outcome.clone()));
+                }
             }
-            _ => failed(format!("{ending}\n{output}")),
+            Blame::Program(outcome) if !self.tests[0].has_problem() => {
+                self.tests[0].outcome = Some(self.excused(outcome));
+            }
+            Blame::Program(_) | Blame::Explained => {}
         }
     }
 }

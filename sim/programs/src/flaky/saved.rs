@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::low_level::text::one_line;
+use harness::low_level::{ignore_pages, text::one_line};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -32,8 +32,8 @@ pub(crate) struct Saved {
     pub(super) test: String,
     pub(super) cause: Cause,
     pub(super) summary: String,
-    /// The assertion or the crash that identifies the failure.
-    pub(super) identity: String,
+    /// The assertion or the crash that identifies the failure. With variables it is a digest, because a message may quote them.
+    identity: String,
     pub(super) rate: Rate,
     pub(super) target: Target,
     pub(super) plan: Plan,
@@ -55,6 +55,10 @@ pub(super) struct Description<'a> {
     pub(super) rate: Rate,
 }
 
+fn digest(identity: &str) -> String {
+    format!("{:08x}", derive(0, identity) as u32)
+}
+
 impl Saved {
     pub(super) fn new(description: &Description<'_>, target: &Target, plan: Plan) -> Self {
         Self {
@@ -63,11 +67,28 @@ impl Saved {
             test: description.test.into(),
             cause: description.cause,
             summary: description.summary.into(),
-            identity: description.identity.into(),
+            identity: if target.env.is_empty() {
+                description.identity.into()
+            } else {
+                digest(description.identity)
+            },
             rate: description.rate,
-            target: target.clone(),
+            target: target.without_values(),
             plan,
         }
+    }
+
+    /// Changes each text that has the name of a test.
+    pub(super) fn with_texts(mut self, change: impl Fn(&str) -> String) -> Self {
+        self.test = change(&self.test);
+        self.summary = change(&self.summary);
+        self.plan.rename_tests(change);
+        self
+    }
+
+    /// Returns whether its failure has an identity.
+    pub(super) fn is_of(&self, identity: &str) -> bool {
+        self.identity == identity || self.identity == digest(identity)
     }
 
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
@@ -135,7 +156,7 @@ impl Saved {
         let path_of = |cause: Cause| directory.join(format!("{stem}-{cause}-{hash:08x}.toml"));
         let path = path_of(self.cause);
 
-        fs::create_dir_all(directory)?;
+        ignore_pages(directory)?;
         fs::write(&path, toml::to_string(self).map_err(io::Error::other)?)?;
 
         // The same failure may have been saved before its cause was known.

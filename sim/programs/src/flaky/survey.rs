@@ -1,22 +1,22 @@
 //! The first run of a program, without a disturbance. It shows which tests there are, and which of them can be flaky in which way.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
 use super::{
-    plan::Plan,
-    record::{Activity, Outcome, Record, TestRun, WHOLE},
-    watcher::{Abandoned, Watcher},
+    activity::{Activity, MIN_IDLE_TIME},
+    plan::{Delays, Plan, Stalls, derive},
+    record::{Outcome, Record, TestRun, WHOLE},
+    series::Series,
+    set_up::SetUp,
+    watcher::Watcher,
 };
-use crate::exec::runner::interface::Tests;
+use crate::{exec::runner::interface::Tests, supervision::stall::DelayKind};
 
 /// With fewer tests, the one that does least need not show what the runner does by itself.
 const MIN_TESTS_FOR_BASELINE: usize = 8;
-/// A test whose threads all wait for this long has a timer. An fsync takes up to as much.
-const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
 /// By their order, a runner's threads may or may not wait for each other: at a test's start, at its result, and at its end.
 const WAITS_OF_RUNNER: u64 = 3;
 /// A test with more system calls, which take seconds, shares no run with the entire suite. The others would get too few runs.
@@ -52,7 +52,9 @@ pub(super) struct Survey {
     pub(super) reported: Vec<String>,
     pub(super) profiles: Vec<TestProfile>,
     /// By test, also for the whole program.
-    pub(super) activities: BTreeMap<String, Activity>,
+    activities: BTreeMap<String, Activity>,
+    /// The same for the time after each test, and before the first.
+    set_ups: BTreeMap<String, SetUp>,
     /// The work of a run without a test, in system calls.
     pub(super) start_cost: u64,
     /// Whether that start is worth a snapshot.
@@ -60,80 +62,22 @@ pub(super) struct Survey {
     pub(super) clock: Option<ClockProfile>,
 }
 
-/// Runs a plan. If a test ends that run, the tests that have not had their turn get another, and so on. `names` has all tests, as
-/// far as they are known.
-pub(super) fn run_all(
-    mut watcher: Watcher<'_>,
-    plan: Plan,
-    names: &[String],
-    runs: &mut Vec<(Plan, Record)>,
-) -> Result<(), Abandoned> {
-    let mut known = match &plan.selection.tests {
-        Tests::Only(selected) => Cow::from(selected),
-        _ => Cow::from(names),
-    };
-    let mut done = BTreeSet::new();
-    let mut next = Some(plan.clone());
-    while let Some(current) = next.take() {
-        let record = watcher.run(&current)?;
-        let done_before = done.len();
-        done.extend(
-            record
-                .single_tests()
-                .filter(|test| test.outcome.is_some())
-                .map(|test| test.name.clone()),
-        );
-
-        // A runner may also drop the tests after a failed fixture.
-        let has_failure = record.tests.iter().any(|test| test.failure().is_some());
-        if has_failure && done.len() > done_before && watcher.subject.abilities.selects {
-            // A runner that lists each file as it loads that has not reached the later ones.
-            if known.is_empty() && record.is_cut_short() {
-                known = list(watcher, &plan)?.into();
-            }
-            if known.is_empty() {
-                known = record.listed.clone().into();
-            }
-
-            let rest = Vec::from_iter(known.iter().filter(|name| !done.contains(*name)).cloned());
-            if !rest.is_empty() {
-                next = Some(plan.with_tests(Tests::Only(rest)));
-            } else if known.is_empty() && record.is_cut_short() {
-                next = Some(plan.with_tests(Tests::Except(done.iter().cloned().collect())));
-            }
-        }
-        runs.push((current, record));
-
-        // A further run has other tests, and must not evict the snapshot of the plan's family.
-        watcher.origin = None;
-    }
-    Ok(())
-}
-
-/// Returns the names of a program's tests, if its runner can list them.
-pub(super) fn list(watcher: Watcher<'_>, baseline: &Plan) -> Result<Vec<String>, Abandoned> {
-    if !watcher.subject.abilities.selects {
-        return Ok(Vec::new());
-    }
-    Ok(watcher.run(&baseline.with_tests(Tests::List))?.listed)
-}
-
 impl Survey {
-    /// Runs the tests that `plan` selects. `listed` has the result of [`list`], if that has run.
+    /// Runs the tests that `plan` selects. `listed` has the names of a [`Listing`](super::series::Listing), if that was taken.
     pub(super) fn take(
         watcher: Watcher<'_>,
         plan: &Plan,
-        listed: Vec<String>,
-    ) -> Result<Self, Abandoned> {
+        listed: &[String],
+    ) -> Result<Self, String> {
         let mut runs = Vec::new();
-        run_all(watcher, plan.clone(), &listed, &mut runs)?;
+        Series::first(plan, listed).run(watcher, &mut runs)?;
 
         let first = &runs[0].1;
         let tests = Vec::from_iter(runs.iter().flat_map(|(_, record)| record.single_tests()));
         let tests = tests.iter().copied();
         let mut seen = BTreeSet::new();
-        let all_names =
-            listed.iter().chain(&first.listed).chain(tests.clone().map(|test| &test.name));
+        let all_listed = runs.iter().flat_map(|(_, record)| &record.listed);
+        let all_names = listed.iter().chain(all_listed).chain(tests.clone().map(|test| &test.name));
         let names = all_names.filter(|name| seen.insert(*name)).cloned().collect();
 
         let ran = Vec::from_iter(
@@ -149,14 +93,14 @@ impl Survey {
 
         let cost_of_tests: u64 = first.single_tests().map(|test| test.activity.cost).sum();
         let start_cost = first.cost.saturating_sub(cost_of_tests).max(1);
+        let with_whole = tests.clone().chain(&first.tests[..1]);
         Ok(Self {
             names,
             reported: tests.clone().map(|test| test.name.clone()).collect(),
             profiles: tests.clone().map(profile).collect(),
-            activities: tests
-                .clone()
-                .chain(&first.tests[..1])
-                .map(|test| (test.name.clone(), test.activity))
+            activities: with_whole.clone().map(|test| (test.name.clone(), test.activity)).collect(),
+            set_ups: with_whole
+                .map(|test| (test.name.clone(), test.set_up_after.clone()))
                 .collect(),
             start_cost,
             shares_start: watcher.subject.abilities.reports_begin && start_cost >= MIN_SHARED_START,
@@ -165,12 +109,48 @@ impl Survey {
         })
     }
 
+    /// Returns the tests that its first run has selected.
+    pub(super) fn tests(&self) -> &Tests {
+        &self.runs[0].0.selection.tests
+    }
+
+    /// Returns whether a thread starts, or all wait for a timer, at some time at which no test runs.
+    pub(super) fn has_concurrent_set_up(&self) -> bool {
+        self.set_ups.values().any(SetUp::is_concurrent)
+    }
+
+    /// Gives a plan delays of at most some length, among the moments that its tests have had in their first run.
+    pub(super) fn delayed(
+        &self,
+        plan: &Plan,
+        kind: DelayKind,
+        max: Duration,
+        has_drawn_stalls: bool,
+    ) -> Plan {
+        let of_test = |(name, activity): (&String, &Activity)| (name.clone(), activity.moments());
+        let of_set_up = |(name, set_up): (&String, &SetUp)| {
+            (name.clone(), set_up.moments(derive(plan.threads.into(), name)))
+        };
+        let moments = match &plan.selection.tests {
+            _ if plan.disturbs_set_up => self.set_ups.iter().map(of_set_up).collect(),
+            Tests::Only(names) => {
+                let activities =
+                    names.iter().filter_map(|name| self.activities.get_key_value(name));
+                activities.map(of_test).collect()
+            }
+            _ => self.activities.iter().map(of_test).collect(),
+        };
+
+        let max_us = max.as_micros() as u64;
+        plan.with_stalls(Stalls::Delayed(Delays { kind, max_us, has_drawn_stalls, moments }))
+    }
+
     /// Finds the tests that read the wall clock, and measures when they do so in a run of their own. `is_wanted` restricts them.
     pub(super) fn profile_clock(
         &mut self,
         watcher: Watcher<'_>,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<(), Abandoned> {
+    ) -> Result<(), String> {
         let abilities = watcher.subject.abilities;
         let (plan, first) = &self.runs[0];
         let can_run =
@@ -193,8 +173,9 @@ impl Survey {
         let is_subset =
             abilities.selects && !readers.is_empty() && readers.len() < first.tests.len() - 1;
         let tests = if is_subset { Tests::Only(readers) } else { plan.selection.tests.clone() };
-        let own_run =
-            if is_subset { Some(watcher.run(&plan.with_tests(tests.clone()))?) } else { None };
+        let own_run = is_subset
+            .then(|| watcher.run_until_cancelled(&plan.with_tests(tests.clone())))
+            .transpose()?;
         let record = own_run.as_ref().unwrap_or(first);
 
         let begun =

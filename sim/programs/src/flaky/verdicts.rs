@@ -10,46 +10,24 @@ use harness::Date;
 
 use super::{
     diagnosis::{Case, Diagnosis, diagnose},
+    members::Member,
     options::{Meter, Options},
     origin::Origin,
     plan::Plan,
-    record::WHOLE,
+    record::{Failure, WHOLE},
     report::{Cause, Finding, Rate, Report, TestReport, Verdict},
     saved::{Description, Saved},
-    subject::Subject,
-    survey::Survey,
-    tally::{Tally, TestTally},
+    tally::{Class, Purpose, Sighting, Tally, TestTally},
+    values::Values,
     watcher::Watcher,
 };
 use crate::{
-    exec::{parallel, race::deadline_after, runner::interface::Tests, target::Target},
+    exec::{parallel, race::deadline_after, target::Target},
     text::file_name,
 };
 
 /// The time that the experiments on one test get while any is left. With less, none of very many tests would get a cause.
 const MIN_SHARE: Duration = Duration::from_secs(20);
-
-/// A program of the search.
-pub(super) struct Member {
-    pub(super) subject: Subject,
-    pub(super) survey: Survey,
-    /// The tests that `--test` names, if it is given.
-    pub(super) wanted: Option<BTreeSet<String>>,
-}
-
-impl Member {
-    pub(super) fn is_wanted(&self, test: &str) -> bool {
-        self.wanted.as_ref().is_none_or(|wanted| wanted.contains(test))
-    }
-
-    /// Drops the tests of a saved plan that the program no longer has.
-    pub(super) fn without_missing_tests(&self, plan: &Plan) -> Plan {
-        let Tests::Only(tests) = &plan.selection.tests else { return plan.clone() };
-        let names = BTreeSet::from_iter(&self.survey.names);
-        let kept = Vec::from_iter(tests.iter().filter(|test| names.contains(test)).cloned());
-        plan.with_tests(if kept.is_empty() { Tests::All } else { Tests::Only(kept) })
-    }
-}
 
 pub(super) struct Judge<'a> {
     pub(super) options: &'a Options,
@@ -60,6 +38,7 @@ pub(super) struct Judge<'a> {
     pub(super) tally: &'a Tally,
     /// The saved failures of these tests, each with the position of its program.
     pub(super) saved: &'a [(usize, &'a Saved)],
+    pub(super) has_prefix_cache: bool,
 }
 
 /// A test of the search.
@@ -79,6 +58,7 @@ struct Examination {
     /// The number of runs whose failures have those causes.
     failures: u64,
     remarks: Vec<String>,
+    obstacles: Vec<String>,
 }
 
 impl Judge<'_> {
@@ -104,7 +84,7 @@ impl Judge<'_> {
         let mut examinations = examinations.into_iter();
         for test in tests {
             let examination = if is_suspect(&test) { examinations.next() } else { None };
-            let test_report = self.report_on(test, examination, &mut report.not_checked);
+            let test_report = self.report_on(test, examination, report);
 
             // A runner's own failures are worth a line only if there are any.
             let is_extra = test.name == WHOLE && self.members[test.member].subject.has_single_tests;
@@ -120,8 +100,12 @@ impl Judge<'_> {
             let focused = member.survey.profiles.iter().filter(|profile| profile.is_focused);
             let focused = BTreeSet::from_iter(focused.map(|profile| profile.name.as_str()));
 
-            let names = member.survey.names.iter().map(String::as_str).chain([WHOLE]);
-            tests.extend(names.filter(|name| member.is_wanted(name)).map(|name| Test {
+            // A later run may have tests that the first has lacked, as after a set-up that has failed only there.
+            let surveyed = &member.survey.names;
+            let known: BTreeSet<_> = surveyed.iter().map(String::as_str).chain([WHOLE]).collect();
+            let later = self.tally.names(index).filter(|name| !known.contains(name.as_str()));
+            let names = surveyed.iter().chain(later).filter(|name| member.is_wanted(name));
+            tests.extend(names.map(String::as_str).chain([WHOLE]).map(|name| Test {
                 member: index,
                 name,
                 tally: self.tally.test(index, name),
@@ -134,42 +118,15 @@ impl Judge<'_> {
     /// Runs the experiments on each distinct failure of a test.
     fn examine(&self, test: Test<'_>, time: Duration, jobs: usize) -> Examination {
         let tally = test.tally.expect("a suspect has results");
-        let Member { subject, survey, .. } = &self.members[test.member];
-        let shares_start = survey.shares_start && self.options.has_prefix_cache;
         let deadline = deadline_after(time);
 
         let mut examination = Examination::default();
         for symptom in &tally.symptoms {
             let mut is_confirmed = false;
-            for sighting in symptom.sightings.values() {
+            for (class, sighting) in &symptom.sightings {
                 if !is_confirmed {
-                    let origin = shares_start.then(Origin::default);
-                    let case = Case {
-                        watcher: Watcher {
-                            origin: origin.as_ref(),
-                            ..Watcher::new(subject, self.meter)
-                        },
-                        test: test.name,
-                        identity: &sighting.failure.identity(),
-                        failing: &sighting.example.plan,
-                        passing: tally.passing_plan().expect("a suspect has passed"),
-                        date: self.date,
-                        jobs,
-                        deadline,
-                    };
-                    is_confirmed = match diagnose(case, &sighting.failure) {
-                        Diagnosis::Found(finding, plan) if self.is_wanted(&finding) => {
-                            examination.add(*finding, case.identity.into(), *plan);
-                            true
-                        }
-                        Diagnosis::Found(..) => false,
-                        Diagnosis::Dismissed(remark) => {
-                            examination.remarks.extend(remark.map(|remark| {
-                                format!("{} {remark}", subject.full_name(test.name))
-                            }));
-                            false
-                        }
-                    };
+                    let diagnosis = self.diagnose(test, *class, sighting, jobs, deadline);
+                    is_confirmed = self.consider(test, sighting, diagnosis, &mut examination);
                 }
                 examination.failures += if is_confirmed { sighting.count } else { 0 };
             }
@@ -177,19 +134,72 @@ impl Judge<'_> {
         examination
     }
 
+    fn diagnose(
+        &self,
+        test: Test<'_>,
+        class: Class,
+        sighting: &Sighting,
+        jobs: usize,
+        deadline: Instant,
+    ) -> Diagnosis {
+        let Member { subject, survey, .. } = &self.members[test.member];
+        let origin = (survey.shares_start && self.has_prefix_cache).then(Origin::default);
+        let case = Case {
+            watcher: Watcher { origin: origin.as_ref(), ..Watcher::new(subject, self.meter) },
+            survey,
+            test: test.name,
+            can_run_alone: subject.abilities.selects
+                && test.name != WHOLE
+                && class != Class::Behind,
+            identity: &sighting.failure.identity(),
+            failing: &sighting.example.plan,
+            passing: test.tally.and_then(TestTally::passing_plan).expect("a suspect has passed"),
+            tolerance: self.options.tolerance,
+            date: self.date,
+            jobs,
+            deadline,
+        };
+        diagnose(case, &sighting.failure)
+    }
+
+    /// Adds a diagnosis to an examination, and returns whether its failure counts.
+    fn consider(
+        &self,
+        test: Test<'_>,
+        sighting: &Sighting,
+        diagnosis: Diagnosis,
+        examination: &mut Examination,
+    ) -> bool {
+        let name = self.members[test.member].subject.full_name(test.name);
+
+        // The user's own command fails as the first run does, so no choice of causes excuses that.
+        let is_undisturbed = sighting.example.purpose == Purpose::Survey;
+        match diagnosis {
+            Diagnosis::Found(finding, plan) if is_undisturbed || self.is_wanted(&finding) => {
+                examination.add(*finding, sighting.failure.identity(), *plan);
+                return true;
+            }
+            Diagnosis::Found(..) | Diagnosis::Dismissed(None) => {}
+            Diagnosis::Dismissed(Some(remark)) => examination.remarks.push(format!("{name} {remark}")),
+            Diagnosis::Unconfirmed => examination.obstacles.push(format!(
+                "{name} may depend on the clock, but no time was left to confirm that; raise --shrink-time, or search it alone with --test"
+            )),
+        }
+        false
+    }
+
     /// The short stalls of a race can add up to a wait beyond the limit, and one disturbance can reach another's cause.
     fn is_wanted(&self, finding: &Finding) -> bool {
         let is_within_limit =
             finding.margin_us.is_none_or(|us| Duration::from_micros(us) <= self.options.max_delay);
-        is_within_limit
-            && (finding.cause == Cause::Unknown || self.options.causes.contains(&finding.cause))
+        is_within_limit && self.options.wants(finding.cause)
     }
 
     fn report_on(
         &self,
         test: Test<'_>,
         examination: Option<Examination>,
-        not_checked: &mut Vec<String>,
+        whole: &mut Report,
     ) -> TestReport {
         let is_own =
             |(member, saved): &&(usize, &Saved)| *member == test.member && saved.test == test.name;
@@ -211,25 +221,40 @@ impl Judge<'_> {
         };
         report.rate = Rate { failures, runs: tally.passes + failures };
         report.verdict = match (tally.passes, failures) {
+            (0, 1..) => Verdict::Broken,
+            (_, 1..) => Verdict::Flaky,
+            _ if tally.limit.is_some() => Verdict::Limited,
+            // With its server, which the host may have, it would run.
+            (0, 0) if tally.is_skipped && !tally.refused.is_empty() => Verdict::Limited,
             (0, 0) if tally.is_skipped => Verdict::Skipped,
-            (0, 0) => Verdict::NotRun,
-            (0, _) => Verdict::Broken,
-            (_, 0) => Verdict::Passed,
-            _ => Verdict::Flaky,
+            (1.., 0) if tally.is_disturbed => Verdict::Passed,
+            (_, 0) => Verdict::NotRun,
         };
 
         if let Some(examination) = examination {
-            not_checked.extend(examination.remarks);
+            whole.not_checked.extend(examination.remarks);
+            whole.obstacles.extend(examination.obstacles);
             for (finding, identity, plan) in examination.findings {
+                let not_checked = &mut whole.not_checked;
                 let finding = self.save(test, &report, finding, (&identity, plan), not_checked);
                 report.findings.push(finding);
             }
-        } else if let Some(first) = sightings.next() {
-            report.findings.push(Finding::of_failure(
-                Cause::Unknown,
-                "fails in every run here",
-                &first.failure,
-            ));
+        }
+
+        let skip = Failure::new("", None, false);
+        let unexplained = match (report.verdict, &tally.limit) {
+            (Verdict::Broken, _) => {
+                sightings.next().map(|first| ("fails in every run", &first.failure))
+            }
+            (Verdict::Limited, Some(limit)) => Some(("meets a limit of the simulation", limit)),
+            (Verdict::Limited, None) => Some(("skipped after a refused connection", &skip)),
+            _ => None,
+        };
+        report.findings.extend(
+            unexplained
+                .map(|(summary, failure)| Finding::of_failure(Cause::Unknown, summary, failure)),
+        );
+        if matches!(report.verdict, Verdict::Flaky | Verdict::Broken | Verdict::Limited) {
             report.refused.clone_from(&tally.refused);
         }
         report
@@ -251,8 +276,12 @@ impl Judge<'_> {
         let saved_rates = self.saved.iter().filter(is_own).map(|(_, saved)| saved.rate);
         let rate =
             saved_rates.chain([report.rate]).max_by_key(|rate| rate.runs).unwrap_or(report.rate);
+
+        // A replay has no first run from which to learn the declared order.
+        let subject = &self.members[test.member].subject;
+        let plan = plan.with_selection(subject.with_predecessors(&plan.selection));
         let description = Description {
-            program: self.members[test.member].subject.program.label.as_deref(),
+            program: subject.program.label.as_deref(),
             test: test.name,
             cause: finding.cause,
             summary: &finding.summary,
@@ -260,7 +289,10 @@ impl Judge<'_> {
             rate,
         };
 
-        match Saved::new(&description, self.target, plan).write(directory, &report.name) {
+        let values = Values::of(self.target);
+        let saved =
+            Saved::new(&description, self.target, plan).with_texts(|text| values.hide(text));
+        match saved.write(directory, &values.hide(&report.name)) {
             Ok(path) => Finding { file: Some(path), ..finding },
             Err(error) => {
                 not_checked

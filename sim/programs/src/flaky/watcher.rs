@@ -52,27 +52,40 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    fn is_cancelled(&self) -> bool {
+    pub(super) fn is_cancelled(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
             || interrupt::received().is_some()
     }
 
     pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
-        let caches = self.origin.map(|origin| origin.caches_for(plan));
-        match self.run_with(plan, caches) {
+        let record = self.run_until_cancelled(plan).map_err(|error| {
+            if self.is_cancelled() { Abandoned::Cancelled } else { Abandoned::Error(error) }
+        })?;
+        if record.is_cancelled { Err(Abandoned::Cancelled) } else { Ok(record) }
+    }
+
+    /// Runs a plan, and keeps its results so far if it is cancelled.
+    pub(super) fn run_until_cancelled(&self, plan: &Plan) -> Result<Record, String> {
+        let origin = self.origin.filter(|_| !plan.disturbs_set_up);
+        match self.run_with(plan, origin.map(|origin| origin.caches_for(plan))) {
+            // A signal has kept it from starting.
+            Err(_) if interrupt::received().is_some() => Ok(Record::cancelled()),
             // The error may be the cache's, as when the host has no room for a copy of the snapshot.
-            Err(Abandoned::Error(_)) if self.origin.is_some() => self.run_with(plan, None),
+            Err(_) if origin.is_some() => self.run_with(plan, None),
             result => result,
         }
     }
 
-    fn run_with(&self, plan: &Plan, caches: Option<Caches>) -> Result<Record, Abandoned> {
+    fn run_with(&self, plan: &Plan, caches: Option<Caches>) -> Result<Record, String> {
         let subject = self.subject;
         let mut instrumentation = subject.instrument(&plan.selection);
         let arguments = instrumentation.as_ref().map(|changes| changes.arguments.clone());
         let mut variables =
             instrumentation.take().map(|changes| changes.variables).unwrap_or_default();
-        variables.extend(plan.clock.zone.clone().map(|value| Variable {
+
+        // A saved plan may have a zone that the user has since ruled out.
+        let has_own_zone = subject.program.invocation.variables.contains_key("TZ");
+        variables.extend(plan.clock.zone.clone().filter(|_| !has_own_zone).map(|value| Variable {
             name: "TZ",
             value,
             separator: None,
@@ -99,17 +112,9 @@ impl<'a> Watcher<'a> {
         };
 
         let input = RecordedInput::of(&[]).open();
-        let record =
-            subject.program.job.execute(&schedule, &observation, &variation, input, |execution| {
-                Run::new(subject, plan, execution, self.meter, self.explained, self.skips_teardown)
-                    .run_to_end(&|| self.is_cancelled())
-            });
-
-        // A signal may also have reached the programs.
-        match record {
-            _ if interrupt::received().is_some() => Err(Abandoned::Cancelled),
-            Err(_) if self.is_cancelled() => Err(Abandoned::Cancelled),
-            other => other.map_err(Abandoned::Error),
-        }
+        subject.program.job.execute(&schedule, &observation, &variation, input, |execution| {
+            Run::new(subject, plan, execution, self.meter, self.explained, self.skips_teardown)
+                .run_to_end(&|| self.is_cancelled())
+        })
     }
 }

@@ -9,7 +9,7 @@ use harness::{
 };
 
 use super::{
-    jepsen,
+    evidence, jepsen,
     models::{Context, Counter, Model, Mutex, NO_VERDICT, Recorded, Register, Strings},
     native,
     operation::{Operation, line_of},
@@ -181,6 +181,9 @@ fn check_with<M: Model>(
         if NO_VERDICT.contains(&anomaly.name) {
             return Err(HistoryError { line: lines.last().copied(), message: anomaly.to_string() });
         }
+    } else {
+        let no_verdict = |cause| HistoryError::in_file(format!("there is no verdict: {cause}"));
+        context.remarks.not_checked.extend(evidence::check::<M>(&history).map_err(no_verdict)?);
     }
 
     let excerpt = anomaly

@@ -4,6 +4,7 @@
 //! [`models`] keeps each call as a small request, in which [`symbols`] stand for the user's values, and then runs its checker.
 
 mod check;
+mod evidence;
 mod jepsen;
 mod models;
 mod native;

@@ -2,6 +2,7 @@
 
 use harness::{
     Outcome,
+    conclusion::Conclusion,
     low_level::{
         history::AUDITOR,
         text::{count, ms},
@@ -32,8 +33,9 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn has_passed(&self) -> bool {
-        self.anomaly.is_none()
+    /// A history that cannot be checked has no report.
+    pub(crate) fn conclusion(&self) -> Conclusion {
+        Conclusion::of(self.anomaly.is_some(), true, None)
     }
 
     /// Returns the verdict for a terminal. `name` is that of the history's file.
@@ -111,7 +113,7 @@ impl Report {
         });
 
         json!({
-            "verdict": if self.has_passed() { "all properties held" } else { "failed" },
+            "verdict": self.conclusion().name_for_properties(),
             "operations": self.operations,
             "violation": violation,
             "not_checked": self.remarks.not_checked,

@@ -29,6 +29,10 @@ const ARCHIVES_VARIABLE: &str = "ORRERY_SIM_IMAGES";
 const TRANSPORTS: [&str; 3] = ["oci:", "oci-archive:", "docker-archive:"];
 const EXTENSIONS: [&str; 4] = [".tar", ".tar.gz", ".tgz", ".tar.zst"];
 
+/// Only the manifest of a registry shows that an image has a digest, and a tag may have moved since it was pinned.
+const PIN_ADVICE: &str = ". No image there is known to have that digest, which `docker save` records only with the containerd store. \
+    Save it with `skopeo copy --all --preserve-digests docker://NAME@DIGEST oci:DIRECTORY`, or name it without the digest";
+
 /// Where a test finds its images.
 pub(crate) struct Sources {
     /// The directory at which relative paths start.
@@ -100,12 +104,6 @@ fn list_archives(path: &Path) -> Vec<PathBuf> {
     if archives.is_empty() || Archive::is_layout(path) { vec![path.into()] } else { archives }
 }
 
-/// Returns `app:1` for `app:1@sha256:…`. A name that has only a digest stands for no tag, not even `latest`.
-fn pinned_tag(name: &str) -> Option<&str> {
-    let (tagged, _) = name.split_once('@')?;
-    tagged.rsplit('/').next()?.contains(':').then_some(tagged)
-}
-
 /// Looks for an image in each archive in turn.
 fn read_first(paths: &[PathBuf], name: Option<&str>) -> Result<Finding, String> {
     let mut names = Vec::new();
@@ -126,24 +124,18 @@ fn find_in(paths: &[PathBuf], name: Option<&str>) -> Result<Arc<Image>, String> 
         Finding::OtherNames(names) => names,
     };
 
-    // Only Docker's containerd store saves the manifests of a registry. An archive of any other has nothing but the tag.
-    if let Some(tag) = name.and_then(pinned_tag)
-        && let Finding::Image(image) = read_first(paths, Some(tag))?
-    {
-        let tag = excerpt(tag.as_bytes());
-        print_stderr(&format!(
-            "warning: no archive has the digest that pins {tag}, so the image with that tag runs, and may be another"
-        ));
-        return Ok(image);
-    }
-
     let place = match paths {
         [only] => only,
         _ => paths[0].parent().unwrap_or(&paths[0]),
     };
     names.dedup();
     let names = if names.is_empty() { "no named image".into() } else { names.join(", ") };
-    Err(format!("it is not in {}, which has {}", file_name(place), excerpt(names.as_bytes())))
+    let advice = if name.is_some_and(|name| name.contains('@')) { PIN_ADVICE } else { "" };
+    Err(format!(
+        "it is not in {}, which has {}{advice}",
+        file_name(place),
+        excerpt(names.as_bytes())
+    ))
 }
 
 enum Finding {

@@ -103,9 +103,11 @@ impl Catalog {
             self.evaluate(&assertion, node, machine)?;
         }
         if message.antithesis_error.is_some() {
-            machine.not_checked(&format!(
-                "its SDK has written an `antithesis_error` to {SDK_FILE}, and may have dropped assertions"
-            ));
+            let message = format!(
+                "the SDK of {node} has written an error to {SDK_FILE}, and may have dropped assertions: {}",
+                excerpt(line)
+            );
+            return Err(Violation::new(CONFIGURATION, message));
         }
 
         // Older scripts write the status in place of the object.

@@ -1,6 +1,13 @@
 //! The run loop of a node's program.
 
-use std::{cell::RefCell, io, path::Path, rc::Rc, time::Duration};
+use std::{
+    cell::RefCell,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
+    path::Path,
+    rc::Rc,
+    time::Duration,
+};
 
 use harness::{
     Violation,
@@ -24,7 +31,7 @@ use super::{
             wait_loops::KnownLoops,
         },
     },
-    platform::{Binding, Tracee, recording::Recording},
+    platform::{Binding, Tracee, raise_descriptor_limit, recording::Recording},
     syscalls::dispatch::TABLE,
 };
 use crate::supervision::{
@@ -58,6 +65,7 @@ impl Supervisor {
         volume: Volume,
         network: Network,
     ) -> Result<Self, Violation> {
+        raise_descriptor_limit();
         let binding = Binding::acquire();
         let mut kernel = Kernel::new(launch, volume, network);
         kernel.threads.known_loops = KnownLoops::of(&launch.wait_loops)
@@ -134,6 +142,26 @@ impl Supervisor {
 
     /// Sets the clocks, and runs threads until all wait or the quantum is used up.
     pub(crate) fn run(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
+        self.within_memory(|supervisor| supervisor.run_threads(uptime, wall, traces))
+            .unwrap_or_else(|| self.kernel.recorder.end_step(None))
+    }
+
+    /// Runs an operation on the real processes. If the limit on memory has killed those of a command, that ends the command's present or
+    /// next step like any other limit, so that its caller still knows which test was running.
+    fn within_memory<T>(&mut self, operation: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let panic = match catch_unwind(AssertUnwindSafe(|| operation(self))) {
+            Ok(result) => return Some(result),
+            Err(panic) => panic,
+        };
+        match self.kernel.session.memory_excess() {
+            Some(excess) if self.kernel.recorder.is_command() => {
+                self.kernel.recorder.exceed(excess).ok()
+            }
+            _ => resume_unwind(panic),
+        }
+    }
+
+    fn run_threads(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
         let kernel = &mut self.kernel;
         if kernel.clock.misses_jump(uptime, wall) {
             kernel.recorder.report(
@@ -248,9 +276,10 @@ impl Supervisor {
     /// Ends the start of a runner, which runs may share. The order of threads now follows this seed, and the counts that identify a stall
     /// start again. Returns whether the processes come from the snapshot of another run.
     pub(crate) fn branch(&mut self, scheduler_seed: u64) -> bool {
-        let is_restored = self.kernel.session.branch();
+        let is_restored = self.within_memory(|supervisor| supervisor.kernel.session.branch());
         self.kernel.threads.restart_counts(scheduler_seed);
-        is_restored
+        self.kernel.has_branched = true;
+        is_restored.unwrap_or(false)
     }
 
     /// Notes that a test begins, whose random numbers follow this seed.
@@ -329,6 +358,9 @@ impl Supervisor {
 
     /// Writes `PREFIX.PID.core` for each running process, in a directory that must exist. The run can go on unchanged.
     pub(crate) fn write_cores(&mut self, prefix: &Path) -> Vec<Result<CoreFile, String>> {
+        if self.kernel.session.memory_excess().is_some() {
+            return Vec::new();
+        }
         self.kernel.write_cores(prefix)
     }
 

@@ -159,6 +159,12 @@ pub(crate) enum Event {
     Report(Vec<u8>),
     /// One occurrence of a gap.
     Gap(String),
+    /// A connection that has found no server, with the remedy. That is ordinary, so it is shown only beside a failure.
+    Refusal(String),
+    /// Takes back the refusal with this text, because a server now listens on its port. The connection has only come too early.
+    Retraction(String),
+    /// A limit of the simulation that has made a call fail or wait, with the remedy. A failure after it is no finding.
+    Limit(String),
     Call(TraceLine),
     Core(Result<CoreFile, String>),
 }

@@ -9,6 +9,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
+use harness::low_level::text::quoted;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 
@@ -112,16 +113,32 @@ pub(crate) struct Delay {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Moments {
+    /// The number of system calls before any counts.
+    #[serde(default)]
+    pub(crate) after_calls: u64,
     /// The starts of threads and processes.
     pub(crate) starts: u64,
     /// The ends of waits.
     pub(crate) wake_ups: u64,
     pub(crate) calls: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) aim: Option<Aim>,
+}
+
+/// A first moment that a search does not leave to chance.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Aim {
+    /// One of the starts, if there is any.
+    Start,
+    /// The start or the end of a wait with this position, from zero.
+    WakeUp(u64),
 }
 
 impl Moments {
     /// Those of a large test, for a command that has not been measured.
-    pub(crate) const UNKNOWN: Self = Self { starts: 8, wake_ups: 128, calls: 2_048 };
+    pub(crate) const UNKNOWN: Self =
+        Self { after_calls: 0, starts: 8, wake_ups: 128, calls: 2_048, aim: None };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -185,17 +202,36 @@ impl fmt::Display for Stall {
     }
 }
 
+#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
+fn is_system_call(name: &str) -> bool {
+    name.parse::<syscalls::Sysno>().is_ok()
+}
+
+/// This platform lacks the table of calls, and runs no program.
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
+fn is_system_call(_: &str) -> bool {
+    true
+}
+
 fn read_place(fields: &mut Fields<'_>) -> Result<Place, String> {
     if let Some(name) = fields.text("call") {
-        return Ok(Place::Call(name.to_ascii_lowercase()));
+        let call = name.to_ascii_lowercase();
+        if call != START && !is_system_call(&call) {
+            return Err(format!("{} is neither a system call nor `{START}`", quoted(name)));
+        }
+        return Ok(Place::Call(call));
     }
     if let Some(module) = fields.text("module") {
+        if module.is_empty() || module.contains('/') {
+            return Err("`module` must be the name of a file, without its directory".into());
+        }
         let offset = fields.number("offset", 0, u32::MAX.into())?.ok_or("`offset` is missing")?;
         return Ok(Place::Instruction { module: module.into(), offset });
     }
     if let Some(file) = fields.text("file") {
         let number = fields.number("line", 1, u32::MAX.into())?.ok_or("`line` is missing")?;
-        let file = percent_decode_str(file).decode_utf8_lossy().into();
+        let file = percent_decode_str(file).decode_utf8().ok().filter(|file| !file.is_empty());
+        let file = file.ok_or("`file` must be a name in UTF-8")?.into();
         return Ok(Place::Line { file, number: number as u32 });
     }
 

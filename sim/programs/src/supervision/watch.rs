@@ -17,6 +17,8 @@ pub(crate) struct Usage {
     pub(crate) threads: u64,
     pub(crate) calls: u64,
     pub(crate) waits: u64,
+    /// The number of the threads that have not ended.
+    pub(crate) live_threads: usize,
     /// The number of requests for random bytes.
     pub(crate) random_draws: u64,
 }

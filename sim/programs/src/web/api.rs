@@ -18,6 +18,9 @@ const GONE: u16 = 410;
 /// A limit on the rate is a deliberate reply, which shows that a server works, and nothing about its data.
 pub(super) const TOO_MANY_REQUESTS: u16 = 429;
 
+/// The number of items with which a resource is tried. It exceeds the usual page of 100.
+pub(super) const TRIED_ITEMS: usize = 120;
+
 /// The `id` of a resource whose replies name the new item in a header.
 pub(super) const LOCATION: &str = "Location";
 /// A longer id would fill the lines of a story.
@@ -68,8 +71,8 @@ pub(crate) struct Pair {
     pub(super) has_value: bool,
     /// The number of items that the service is known to show, if more may be beyond a page, a quota or a backlog.
     pub(crate) capacity: Option<usize>,
-    /// Whether a create must work in any state. One may not that refers to another item, or that has met a quota.
-    pub(super) is_always_writable: bool,
+    /// The number of creates that the service is known to accept. It is zero if they refer to another item, which a run may lack.
+    pub(super) accepted_creates: usize,
 }
 
 impl Pair {

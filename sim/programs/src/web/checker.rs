@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use harness::{
+    guest::CONFIGURATION,
     low_level::history::{AUDITOR, Outcome, RecordedOperation},
     workload::Anomaly,
 };
@@ -97,7 +98,32 @@ pub(super) fn check(history: &[Operation]) -> Result<(), Anomaly> {
         );
         return Err(Anomaly::new(name, explanation).with_operations([index, read]));
     }
-    Ok(())
+    check_final_reads(history)
+}
+
+/// Withholds the verdict if a collection has items, and all its final reads have shown nothing.
+fn check_final_reads(history: &[Operation]) -> Result<(), Anomaly> {
+    let mut is_read = BTreeMap::<_, bool>::new();
+    for operation in history.iter().filter(|operation| operation.client == AUDITOR) {
+        if let WebRequest::Read(collection, _) | WebRequest::List(collection) = &operation.action
+            && let Some(response) = operation.outcome.answer()
+            && *response != WebResponse::Skipped
+        {
+            *is_read.entry((&collection.at, &collection.created_by)).or_default() |=
+                *response != WebResponse::Inconclusive;
+        }
+    }
+
+    let mut written = last_writes(history).into_values().map(|(collection, _)| collection);
+    match written.find(|it| is_read.get(&(&it.at, &it.created_by)) == Some(&false)) {
+        Some(Collection { at, read_at, .. }) => Err(Anomaly::new(
+            CONFIGURATION,
+            format!(
+                "there is no verdict, because each final GET {at}{read_at} has the status 429 or too long a reply, so any item may be lost; raise the service's limit for the test, or lower `workload.requests`"
+            ),
+        )),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -179,6 +205,14 @@ mod tests {
                 |exists| anomaly(&[created(), delete(outcome.clone()), read(AUDITOR, exists)]);
             assert_eq!([with(true), with(false)], [if_present, if_absent], "{outcome:?}");
         }
+    }
+
+    #[test]
+    fn final_reads_that_show_nothing_give_no_verdict() {
+        let request = WebRequest::Read(notes(), VALUE);
+        let limited = operation(AUDITOR, request, Outcome::Ok(WebResponse::Inconclusive));
+        assert_eq!(anomaly(&[created(), limited.clone()]), Some(CONFIGURATION));
+        assert_eq!(anomaly(&[created(), limited, read(AUDITOR, true)]), None);
     }
 
     #[test]

@@ -119,6 +119,7 @@ pub(super) struct User {
     login: RefCell<Weak<()>>,
     /// The number of the latest replies that were errors.
     errors: Cell<u32>,
+    requests: Cell<usize>,
 }
 
 impl User {
@@ -143,6 +144,11 @@ impl User {
         Ok((credentials, true))
     }
 
+    /// Returns the number of requests that it has tried to send, apart from those of logins.
+    pub(super) fn requests(&self) -> usize {
+        self.requests.get()
+    }
+
     pub(super) async fn is_logged_in(&self, api: &Api, client: &Client) -> Result<(), NoReply> {
         self.credentials(api, client).await.map(drop)
     }
@@ -165,6 +171,7 @@ impl User {
         api: &Api,
         client: &Client,
     ) -> Result<Reply, NoReply> {
+        self.requests.update(|count| count + 1);
         loop {
             let (credentials, is_new) = self.credentials(api, client).await?;
             let mut reply = credentials.send(request, arguments, api, client).await?;

@@ -1,12 +1,12 @@
 //! The items of one pair in a run, and the requests for them.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     collections::{BTreeMap, BTreeSet},
 };
 
 use super::{
-    api::{Item, Pair, describe, id_in, is_acknowledgment},
+    api::{Item, Pair, TOO_MANY_REQUESTS, TRIED_ITEMS, describe, id_in, is_acknowledgment},
     client::NoReply,
     endpoint::Template,
     requests::WebResponse,
@@ -20,6 +20,15 @@ const SKIPPED: Outcome = Decoded::Ok(WebResponse::Skipped);
 /// The number of places by which concurrent creates may take effect out of the order of their values.
 const REORDERING: usize = 8;
 
+/// The limits of a service that a run may have reached, because it has asked for more than the exploration has.
+#[derive(Clone, Copy)]
+struct PossibleLimits {
+    quota: bool,
+    rate: bool,
+    /// Whether a new item may be beyond those that the service shows.
+    page: bool,
+}
+
 pub(super) struct Stock {
     pair: Pair,
     /// The items whose creates were acknowledged, by their values.
@@ -28,9 +37,13 @@ pub(super) struct Stock {
     doomed: RefCell<BTreeSet<u64>>,
     /// The number of creates that may have taken effect.
     creates: Cell<usize>,
+    /// The number of those that the service has refused with a status of 4xx, and that use up no quota.
+    refusals: Cell<usize>,
     /// The id of the item to which all belong. They share one, so that concurrent creates meet.
     parent: RefCell<Option<String>>,
     unplanned: Cell<u64>,
+    /// Those at the first attempt at the final write. Its retries must not excuse it.
+    final_limits: OnceCell<PossibleLimits>,
     has_final_write: Cell<bool>,
 }
 
@@ -48,8 +61,10 @@ impl Stock {
             items: RefCell::default(),
             doomed: RefCell::default(),
             creates: Cell::new(0),
+            refusals: Cell::new(0),
             parent: RefCell::default(),
             unplanned: Cell::new(0),
+            final_limits: OnceCell::new(),
             has_final_write: Cell::new(false),
         }
     }
@@ -87,53 +102,94 @@ impl Stock {
             Ok(()) => visit.send(&self.pair.resource.create, &self.item(value).arguments()).await,
             Err(cause) => Err(cause),
         };
-        if matches!(reply, Err(NoReply::Unsent(_))) {
-            self.creates.update(|count| count - 1);
+        match &reply {
+            Err(NoReply::Unsent(_)) => self.creates.update(|count| count - 1),
+            Ok(Reply { status: 400..=499, .. }) => self.refusals.update(|count| count + 1),
+            _ => {}
         }
         reply
     }
 
+    /// Returns the item that a reply has created. The error describes any other reply.
+    async fn created_item(
+        &self,
+        value: u64,
+        reply: &Reply,
+        needs_read: bool,
+        visit: &Visit<'_>,
+    ) -> Result<Item, String> {
+        if !is_acknowledgment(reply) {
+            return Err(describe(reply));
+        }
+
+        // Some services report an error with the status of a success.
+        let source = self.pair.resource.id.as_ref();
+        let id = source.and_then(|source| id_in(reply, source));
+        if id.is_none() && source.is_some() {
+            return Err(format!("a reply without an id: {}", describe(reply)));
+        }
+
+        let item = Item { id, ..self.item(value) };
+        if needs_read {
+            let read = visit.send(&self.read_request(), &item.arguments()).await;
+            if !read.is_ok_and(|read| self.pair.shows(&read, value) == Some(true)) {
+                return Err(format!("{}, but no read has confirmed it", reply.status));
+            }
+        }
+        Ok(item)
+    }
+
     pub(super) async fn create(&self, value: u64, visit: &Visit<'_>) -> Outcome {
-        let resource = &self.pair.resource;
         if self.pair.capacity.is_some_and(|capacity| self.creates.get() >= capacity) {
             return SKIPPED;
         }
         let reply = match self.send_create(value, visit).await {
-            Ok(reply) if is_acknowledgment(&reply) => reply,
-            Ok(reply) => return Decoded::Unknown(describe(&reply)),
+            Ok(reply) => reply,
             Err(cause) => return without_reply(cause),
         };
 
-        // Some services report an error with the status of a success.
-        let id = resource.id.as_ref().and_then(|source| id_in(&reply, source));
-        if id.is_none() && resource.id.is_some() {
-            return Decoded::Unknown(format!("a reply without an id: {}", describe(&reply)));
-        }
-        let item = Item { id: id.clone(), ..self.item(value) };
-        if resource.confirmed_by_read {
-            let read = visit.send(&self.read_request(), &item.arguments()).await;
-            if !read.is_ok_and(|read| self.pair.shows(&read, value) == Some(true)) {
-                return Decoded::Unknown(format!("{}, but no read has confirmed it", reply.status));
+        match self.created_item(value, &reply, self.pair.resource.confirmed_by_read, visit).await {
+            Ok(item) => {
+                let id = item.id.clone();
+                self.items.borrow_mut().insert(value, item);
+                Decoded::Ok(WebResponse::Created { status: reply.status, id })
             }
+            Err(cause) => Decoded::Unknown(cause),
         }
-
-        self.items.borrow_mut().insert(value, item);
-        Decoded::Ok(WebResponse::Created { status: reply.status, id })
     }
 
-    /// Any reply that is no failure of the server will do, because the service may have reasons to refuse an item.
+    fn possible_limits(&self, visit: &Visit<'_>) -> PossibleLimits {
+        let stored = self.creates.get() - self.refusals.get();
+        PossibleLimits {
+            quota: stored >= self.pair.accepted_creates,
+            rate: visit.user.requests() >= self.pair.accepted_creates,
+            page: self.pair.capacity.is_some_and(|capacity| stored >= capacity),
+        }
+    }
+
+    /// Creates an item as the exploration has. Whatever its status, a refusal counts unless a limit of the service may explain it.
     pub(super) async fn write_finally(&self, visit: &Visit<'_>) -> Outcome {
-        if self.has_final_write.get() {
+        let limits = *self.final_limits.get_or_init(|| self.possible_limits(visit));
+        let is_full = self.pair.accepted_creates < TRIED_ITEMS && (limits.quota || limits.page);
+        if self.has_final_write.get() || is_full {
             return SKIPPED;
         }
-        match self.send_create(self.next_unplanned_value(), visit).await {
-            Ok(reply) if reply.status >= 500 => Decoded::Unknown(describe(&reply)),
-            Ok(reply) => {
-                self.has_final_write.set(true);
-                Decoded::Ok(WebResponse::Status(reply.status))
-            }
-            Err(cause) => without_reply(cause),
+
+        let value = self.next_unplanned_value();
+        let reply = match self.send_create(value, visit).await {
+            Ok(reply) => reply,
+            Err(cause) => return without_reply(cause),
+        };
+
+        let is_excused =
+            limits.quota && reply.status < 500 || limits.rate && reply.status == TOO_MANY_REQUESTS;
+        let needs_read = self.pair.resource.confirmed_by_read && !limits.page;
+        if !is_excused && let Err(cause) = self.created_item(value, &reply, needs_read, visit).await
+        {
+            return Decoded::Unknown(cause);
         }
+        self.has_final_write.set(true);
+        Decoded::Ok(WebResponse::Status(reply.status))
     }
 
     fn read_request(&self) -> Template {

@@ -144,7 +144,7 @@ impl Workload for WebLoad {
         requests.extend(lists.map(|(collection, _)| WebRequest::List(collection)));
         requests.extend(without_pages.map(|api| WebRequest::Connect(api.address.clone())));
 
-        let writable = self.pairs().filter(|(_, pair)| pair.is_always_writable);
+        let writable = self.pairs().filter(|(_, pair)| pair.accepted_creates > 0);
         requests.extend(writable.map(|(collection, _)| WebRequest::FinalWrite(collection)));
         requests
     }

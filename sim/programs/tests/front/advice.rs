@@ -20,7 +20,7 @@ fn advice_names_keys_of_the_file() {
     let mut advised = BTreeSet::new();
     for (keys, code) in [
         (format!("{rejection}\nbudget.aimed_runs = 0"), 0),
-        (format!("{rejection}\nbudget.linearizability_budget = 1"), 0),
+        (format!("{rejection}\nbudget.linearizability_budget = 1"), 2),
         ("budget.steps = 1".into(), 2),
         ("faults.with = ['flood']".into(), 2),
     ] {

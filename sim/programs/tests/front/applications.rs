@@ -47,7 +47,8 @@ fn power_fails_while_a_command_runs() {
 }
 
 #[test]
-fn commands_overlap_only_if_they_may() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_commands_overlap_only_if_they_may() {
     let text = TOOL.replace(": > items", "mkdir lock && rmdir lock; : > items");
     let text =
         text.replace("templates", "forbidden_logs = ['File exists']\nreliable = true\ntemplates");
@@ -87,7 +88,8 @@ fn rust_test_shrinks_to_one_operation_and_the_action_that_loses_it() {
 }
 
 #[test]
-fn final_reads_and_checks_wait_for_as_long_as_the_file_says() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_final_reads_and_checks_wait_for_as_long_as_the_file_says() {
     let text =
         TOOL.replace(": > items/$0; sync", "(sleep 200; : > items/$0) &").replace("= 20", "= 0");
     let text = text.replace("templates", "reliable = true\ntemplates");

@@ -75,7 +75,8 @@ fn coverage_is_decided_when_shards_merge() {
 }
 
 #[test]
-fn prefixes_decide_when_commands_run() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_prefixes_decide_when_commands_run() {
     let busy =
         "[ -e ready ] && [ ! -e alone ] && : > busy/$$ && sleep 0.3 && rm busy/$$ && : > driven";
     let Some(directory) = with_driver(busy) else { return };

@@ -57,9 +57,30 @@ fn jepsen_list_without_times_is_read_in_its_order() {
 }
 
 #[test]
-fn pass_without_a_final_read_lists_lost_writes_as_not_checked() {
-    let add = r#"{"client": 0, "op": "add", "value": 1, "invoked": 0, "completed": 1, "ok": null}"#;
-    assert!(check("set", add).exits_with(0).stdout.contains("not checked: lost writes"));
+fn set_whose_reads_may_be_stale_needs_a_final_one() {
+    let history = r#"{"client": 0, "op": "add", "value": 1, "invoked": 0, "completed": 1, "ok": null}
+        {"client": 0, "op": "read", "invoked": 2, "completed": 3, "ok": [1]}"#;
+    let output = check("set --json", history);
+    assert_eq!(output.json()["verdict"], "no_verdict");
+    output.assert_error("no final read follows a write");
+
+    check("set --stale-reads false", history).exits_with(0);
+    check("set", history.replace("[1]", r#"[1], "final": true"#)).exits_with(0);
+}
+
+#[test]
+fn pass_removes_the_page_of_an_earlier_violation_and_no_other_file() {
+    let directory = Directory::new();
+    directory.write("history", STALE_READ);
+    directory.run("check history --workload key-value").exits_with(1);
+
+    directory.edit("history", r#""ok": 1"#, r#""ok": 2"#);
+    directory.run("check history --workload key-value").exits_with(0);
+    assert!(!directory.path("history.html").exists());
+
+    directory.write("history.html", "mine");
+    directory.run("check history --workload key-value").exits_with(0);
+    assert_eq!(directory.read("history.html"), "mine");
 }
 
 #[test]

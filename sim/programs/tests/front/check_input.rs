@@ -22,8 +22,13 @@ pub(super) fn add_check(directory: &Directory, options: &str) {
 /// Replays a scenario, and returns the input of that check on a node.
 #[track_caller]
 pub(super) fn input(directory: &Directory, scenario: &Scenario, node: &str) -> String {
+    input_after_exit(directory, scenario, node, 0)
+}
+
+#[track_caller]
+fn input_after_exit(directory: &Directory, scenario: &Scenario, node: &str, code: i32) -> String {
     directory.write("scenario.ron", scenario.text());
-    directory.run(&format!("{REPLAY} --files out")).exits_with(0);
+    directory.run(&format!("{REPLAY} --files out")).exits_with(code);
     directory.read(&format!("out/{node}/input"))
 }
 
@@ -55,7 +60,9 @@ fn check_reads_the_nodes_and_the_faults_that_have_happened() {
         .request(2_100, 1, SAVE)
         .fault(2_900, 5_000, "Basic(Pause(1))");
 
-    let run: Value = serde_json::from_str(&input(&directory, &scenario, "db1")).unwrap();
+    // The first fault at a site does not happen, so the replay has no verdict.
+    let run: Value =
+        serde_json::from_str(&input_after_exit(&directory, &scenario, "db1", 2)).unwrap();
     let faults = run["faults"].as_array().unwrap();
     let kinds: Vec<Value> =
         faults.iter().map(|fault| json!([fault["fault"], fault["nodes"]])).collect();

@@ -70,8 +70,28 @@ fn nothing_passes_silently() {
         transactions | 0 invoke txn [[:r 1 nil]]; 0 ok txn [[:r 2 []]] | 2 | contradicts
         set | 0 do add 5; 1 do read [5]; 1 do read []; 2 invoke read nil :final? true; 2 fail read nil | 2 | final read
         set | 1 do read []; 0 do add 5; 2 invoke read nil; 2 info read nil | 2 | final read has not succeeded
-        set | 1 do read []; 0 do add 5 | 0 | not checked: the loss of 1 acknowledged write
+        set | 0 do add 4; 1 do read [4]; 0 do add 5 | 0 | not checked: the loss of 1 acknowledged write
         bank | 0 do transfer {:from 0 :to 1 :amount 1} | 2 | no read"#,
+    );
+}
+
+#[test]
+fn history_that_cannot_show_a_lost_write_has_no_verdict() {
+    assert_verdicts(
+        r#"
+        register | 0 do write 1; 1 invoke read nil; 1 fail read nil | 2 | no read has succeeded
+        register | 0 do write 1; 0 do cas [1 2]; 1 invoke read nil | 2 | no read has succeeded
+        register | 1 do read nil; 0 do write 1 | 2 | no successful read follows a write
+        register | 0 do write 1; 0 do cas [1 2] | 0 | passed
+        key-value | 0 do write [1 5]; 1 do read [2 nil] | 2 | no successful read follows
+        key-value | 0 do write [1 5]; 0 do write [2 6]; 1 do read [2 6] | 0 | the writes of 1 key
+        key-value | 0 do append "a" :key "k" | 2 | no successful read follows
+        counter | 0 do add 5 | 2 | no successful read follows
+        set | 1 do read []; 0 do add 5 | 2 | no final read follows
+        log | 0 invoke append 5; 0 ok append [1 5] | 2 | no final read follows
+        transactions | 0 do txn [[:append 1 5]] | 2 | no successful read follows
+        rw-register | 0 do txn [[:w 1 5]] | 2 | no successful read follows
+        bank | 1 do read [4 6]; 0 do transfer {:from 0 :to 1 :amount 1} | 2 | no successful read follows"#,
     );
 }
 
@@ -112,7 +132,7 @@ fn further_workloads_have_their_anomalies() {
         r#"
         transactions --isolation read-committed | 0 invoke txn [[:w 8 41]]; 0 fail txn [[:w 8 41]]; 1 do txn [[:r 8 41]] | 1 | G1a
         rw-register | 0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]]; 1 do txn [[:r :x 1]] | 1 | G-single-realtime
-        rw-register | 0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]] | 0 | blind writes
+        rw-register | 0 do txn [[:w :x 1]]; 0 do txn [[:w :x 2]]; 1 do txn [[:r :y nil]] | 0 | blind writes
         unique-ids | 0 do generate ["n1" 1]; 1 do generate ["n1" 1] | 1 | both received ["n1" 1]
         unique-ids | 0 do generate 1; 1 do generate "1" | 0 | passed
         bank | 0 do read {:a 4 :b 6}; 1 do read {:a 4 :b 7} | 1 | 11 instead of 10

@@ -69,6 +69,15 @@ impl<'a> Running<'a> {
         text.split_whitespace().map(|number| Pid::from_raw(number.parse().unwrap())).collect()
     }
 
+    /// Returns the greatest user time of its programs, in hundredths of a second. That is the fourteenth field of `stat`.
+    fn max_ticks(&self) -> Option<u64> {
+        let ticks = |program: &Pid| {
+            let stat = fs::read_to_string(format!("/proc/{program}/stat")).ok()?;
+            stat.rsplit_once(") ")?.1.split(' ').nth(11)?.parse().ok()
+        };
+        self.programs().iter().filter_map(ticks).max()
+    }
+
     /// Sends a signal as a scheduler does: to the process group, and to every program. Asserts that no program outlives it.
     fn interrupt(self, signal: Signal) -> Output {
         let programs = self.programs();
@@ -325,4 +334,40 @@ fn interrupted_flaky_writes_its_results_and_its_shard_does_not_merge() {
     let screen = interrupted("--shard 1/1 --out 1.json", SIGTERM).exits_with(143).stdout;
     assert!(screen.contains("INTERRUPTED by SIGTERM, so there is no verdict"), "{screen}");
     directory.run("merge 1.json").assert_error("is unfinished");
+}
+
+#[test]
+fn signal_ends_a_loop_without_a_system_call() {
+    let Some(directory) = can_run(&["cc"]).then(Directory::new) else { return };
+    let program = crate::supervisor::healthy::executable();
+    let arguments = format!("flaky --jobs 1 -- {} count", program.display());
+
+    let mut running = Running::start(&directory, &arguments);
+    running.wait_until(|running| running.max_ticks() > Some(10));
+
+    let before = running.max_ticks().unwrap();
+    kill(running.pid(), SIGTERM).unwrap();
+    while let Some(ticks) = running.max_ticks() {
+        assert!(ticks < before + 200, "the loop has run for 2 s after the signal");
+        sleep(POLL_INTERVAL);
+    }
+    running.wait().exits_with(143);
+}
+
+#[test]
+fn flaky_keeps_the_results_of_an_interrupted_first_run() {
+    let Some(directory) = can_run(&["/usr/bin/python3"]).then(Directory::new) else { return };
+    let tests = "import itertools, unittest
+class A(unittest.TestCase):
+    def test_a(self): pass
+    def test_b(self): sum(itertools.count())";
+    directory.write("test_a.py", tests);
+
+    let mut running = Running::start(&directory, "flaky --json -- /usr/bin/python3 -m unittest");
+    running.wait_until(|running| running.max_ticks() > Some(70));
+    let report = running.interrupt(SIGINT).exits_with(130).json();
+
+    let tests = report["tests"].as_array().unwrap();
+    let runs: Vec<_> = tests.iter().map(|test| test["rate"]["runs"].as_u64().unwrap()).collect();
+    assert_eq!(runs, [1, 0], "{report:#}");
 }

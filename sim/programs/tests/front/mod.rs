@@ -1,6 +1,7 @@
 //! The front end: protocols, the TOML file, recorded histories and the program `orrery-sim`.
 
 mod advice;
+mod agreement;
 mod anomalies;
 mod applications;
 mod assertions;
@@ -10,6 +11,7 @@ mod check;
 mod check_input;
 mod clusters;
 pub(crate) mod command;
+mod conclusions;
 mod config;
 mod costs;
 mod cpython;
@@ -22,7 +24,7 @@ mod flaky;
 mod gdb;
 mod history;
 mod history_formats;
-mod images;
+pub(crate) mod images;
 mod interrupts;
 mod omissions;
 mod overlaps;

@@ -28,14 +28,21 @@ fn at_reply(fields: &str) -> String {
     format!("AtSite((nodes: [1], site: Reply, {fields}))")
 }
 
-/// Replays a scenario that passes, and returns the parts that did not happen.
+/// Replays a scenario that does not fail, and returns the parts that did not happen. With any, there is no verdict.
 #[track_caller]
 fn omissions(directory: &Directory) -> Vec<String> {
-    let replay = directory.run(&format!("{REPLAY} --json")).exits_with(0).json();
+    let output = directory.run(&format!("{REPLAY} --json"));
+    let replay = output.json();
     let describe = |part: &serde_json::Value| {
         format!("{}: {}", part["what"].as_str().unwrap(), part["reason"].as_str().unwrap())
     };
-    replay["omissions"].as_array().unwrap().iter().map(describe).collect()
+    let parts: Vec<_> = replay["omissions"].as_array().unwrap().iter().map(describe).collect();
+
+    let (code, verdict) =
+        if parts.is_empty() { (0, "all properties held") } else { (2, "no_verdict") };
+    output.exits_with(code);
+    assert_eq!(replay["verdict"], verdict);
+    parts
 }
 
 #[test]
@@ -61,7 +68,7 @@ fn every_fault_of_the_reference_opens() {
     let faults =
         (1..).zip(kinds).fold(scenario(), |all, (turn, kind)| all.fault(100 * turn, 50, kind));
     directory.write("scenario.ron", faults.text());
-    directory.run(REPLAY).exits_with(0);
+    omissions(&directory);
 }
 
 #[test]
@@ -94,7 +101,8 @@ fn faults_that_wait_in_vain_are_omissions() {
         ]
     );
 
-    let story = directory.run(&format!("{REPLAY} --html page.html")).exits_with(0).stdout;
+    let story = directory.run(&format!("{REPLAY} --html page.html")).exits_with(2).stdout;
+    assert!(story.contains("NO VERDICT"), "{story}");
     assert!(story.contains("but 8 parts of the scenario did NOT HAPPEN"), "{story}");
     assert!(story.contains("too few steps\n  and 4 more"), "{story}");
     assert!(!story.contains("all properties held"), "{story}");
@@ -144,13 +152,67 @@ fn request_for_an_operation_that_is_gone_is_an_omission() {
 }
 
 #[test]
-fn sweep_lists_the_omissions_of_a_saved_scenario() {
+fn saved_scenario_whose_fault_never_happens_leaves_a_sweep_without_a_verdict() {
     let test = "role = [{ name = 'node' }]\ncheck = [{ name = 'true', command = ['true'] }]";
     let Some(directory) = Directory::with_test(test) else { return };
     directory.write("saved.ron", Scenario::of_one_node().fault(100, 100, "FailedFsync(1)").text());
-    directory
-        .run("run test.toml --seeds 1 --directory .")
-        .assert_passes_with("1 part of ./saved.ron that did not happen");
+
+    let output =
+        directory.run("run test.toml --seeds 1 --time 1s --directory . --json --junit x.xml");
+    assert_eq!(output.json()["verdict"], "no_verdict");
+    assert!(output.stderr.contains("delete it"), "{output:?}");
+    output.assert_error("./saved.ron: at 100.000 ms, failed fsync of node: the node made no fsync");
+    assert!(directory.read("x.xml").contains(r#"failures="0" errors="1""#));
+    assert!(directory.read("sweep.html").contains(r#"<header class="no_verdict">"#));
+}
+
+#[test]
+fn seeds_with_faults_of_its_kind_make_up_for_a_saved_fault() {
+    let test = "role = [{ name = 'node' }]\ncheck = [{ name = 'true', command = ['true'] }]";
+    let Some(directory) = Directory::with_test(test) else { return };
+    let late = Scenario::of_one_node().cluster(SAVED).fault(3_001, 100, "Kill([1])");
+    directory.write("saved.ron", late.text());
+
+    let sweep = directory.run("run test.toml --seeds 24 --directory .");
+    sweep.assert_passes_with("other runs make up for 1 part that did not happen");
+}
+
+#[test]
+fn fault_whose_site_is_gone_moves_to_the_sites_of_this_build() {
+    let test = r#"
+        role = [{ name = "node" }]
+        workload = { operations.save = {}, requests = 1 }
+        client.tool.requests.save = ["sh", "-c", "echo 1 > a; echo 1 > b"]
+        check = [{ name = "both or none", within = "1ms", command = ["sh", "-c", "test -s b || ! test -s a"] }]
+        budget = { aimed_runs = 0, shrink_runs = 0 }
+        faults.crashes = false
+    "#;
+    let Some(directory) = Directory::with_test(test) else { return };
+    let gone = "AtSite((nodes: [1], site: File(1), effect: Kill, effect_us: 1000))";
+    let scenario = Scenario::of_one_node().heal_at(500).fault(100, 300, gone).request(200, 1, SAVE);
+    std::fs::create_dir(directory.path("saved")).unwrap();
+    directory.write("saved/old.ron", scenario.text());
+
+    let sweep = "run test.toml --seeds 1 --directory saved";
+    let failure = directory.run(&format!("{sweep} --json")).exits_with(1).json();
+    assert_eq!(failure["violation"]["property"], "both or none");
+    std::fs::remove_file(failure["scenario"].as_str().unwrap()).unwrap();
+
+    directory.edit("test.toml", "echo 1 > a; echo 1 > b", "echo 1 > b; echo 1 > a");
+    directory.run(sweep).assert_passes_with("other runs make up for 1 part");
+}
+
+#[test]
+fn misspelled_entries_are_errors() {
+    let Some(directory) = example() else { return };
+    for (from, to, error) in [
+        ("Kill([1])", "FileCrashPoint(node: 1, operations: 0, is_kill: true, nodes: 2)", "`nodes`"),
+        ("Partition([2])", "Storm(loss: 1, duplicate: 0, reorder: 0, delay: 9)", "`delay`"),
+        ("compact", "compakt", "compakt"),
+    ] {
+        directory.write("scenario.ron", block("ron").replace(from, to));
+        directory.run(REPLAY).assert_error(error);
+    }
 }
 
 #[test]

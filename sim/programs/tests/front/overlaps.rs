@@ -16,8 +16,12 @@ read start rest < /proc/uptime; echo > file; read end rest < /proc/uptime
 /// Replays a scenario that passes, and returns its event log.
 #[track_caller]
 fn replay(scenario: &Scenario, directory: &Directory) -> Log {
+    replay_with_code(scenario, directory, 0)
+}
+
+fn replay_with_code(scenario: &Scenario, directory: &Directory, code: i32) -> Log {
     directory.write("test.ron", scenario.text());
-    directory.run("replay test.toml test.ron --log log").exits_with(0);
+    directory.run("replay test.toml test.ron --log log").exits_with(code);
     Log(directory.read("log"))
 }
 
@@ -102,12 +106,13 @@ fn crash_ends_a_stall_at_an_instruction_only_if_a_file_has_changed() {
     let Some(directory) = compiled(WORKER) else { return };
     let scenario = at_site("Instruction(3)", "Stall", 800, "Kill");
 
-    for (mode, kills) in [("writes", 1), ("idles", 0)] {
+    // Without its kill, the scenario has no verdict.
+    for (mode, kills, code) in [("writes", 1, 0), ("idles", 0, 2)] {
         let text = format!(
             "role = [{{ name = 'node', command = ['./program', '{mode}'] }}]\nassertions = true"
         );
         directory.write("test.toml", text);
-        let log = replay(&scenario, &directory);
+        let log = replay_with_code(&scenario, &directory, code);
 
         let stalls = log.times("stalls for 800");
         assert_eq!(stalls.len(), 1, "{}", log.0);

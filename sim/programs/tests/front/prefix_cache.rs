@@ -63,7 +63,8 @@ fn sweep_has_the_same_logs_without_the_cache() {
 }
 
 #[test]
-fn each_run_of_shrinking_equals_its_cold_start() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_each_run_of_shrinking_equals_its_cold_start() {
     let Some(directory) = directory("") else { return };
     let output = directory
         .command("run test.toml --seeds 20")
@@ -80,7 +81,8 @@ fn each_run_of_shrinking_equals_its_cold_start() {
 }
 
 #[test]
-fn family_shares_its_boot_and_nothing_later() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_family_shares_its_boot_and_nothing_later() {
     let Some(directory) = directory(WITHOUT_POWER_FAILURES) else { return };
     let [first, sibling, stranger] = [0, 2, 18].map(|seed| {
         directory.run(&format!("replay test.toml --seed {seed} --files {seed}")).exits_with(0);

@@ -51,7 +51,7 @@ fn exec_sets_its_machine() {
 
     let run = directory
         .run("exec --seeds 1 --disk 1MiB -- dd if=/dev/zero of=/tmp/file bs=1M count=2")
-        .exits_with(124);
+        .exits_with(2);
     assert!(run.stderr.contains("a write to /tmp/file would exceed 1 MiB"), "{run:?}");
     assert!(run.stderr.contains(" --disk 1048576 --"), "{run:?}");
 }

@@ -116,7 +116,8 @@ fn cargo_builds_once_and_its_race_repeats() {
     let pass = directory.run("exec --seeds 3 -- cargo test fixture").exits_with(0);
     assert_eq!(pass.stdout.matches("changes_its_fixture ... ok").count(), 3, "{}", pass.stdout);
     assert_eq!(pass.stdout.matches("running 0 tests").count(), 1, "{}", pass.stdout);
-    assert!(pass.stderr.contains("not checked: doc tests"), "{}", pass.stderr);
+    let of_doc = directory.run("exec -- cargo test --doc").exits_with(0);
+    assert!(of_doc.stdout.contains("(line 1) ... ok"), "{}", of_doc.stdout);
     assert_eq!(directory.read("member/fixture"), "old");
 
     let report = directory.run("exec --seeds 500 -v -- cargo test threads").exits_with(101);
@@ -206,7 +207,7 @@ fn flag_that_cannot_be_simulated_is_named() {
         return;
     }
     for (arguments, error) in [
-        ("-- cargo test --doc", "`cargo test --doc` cannot be simulated"),
+        ("-- cargo test --no-run", "`cargo test --no-run` cannot be simulated"),
         ("-- go test ./... -coverprofile=out", "`go test -coverprofile=out` cannot be simulated"),
         ("--only name -- sh", "--only needs"),
     ] {
@@ -332,7 +333,7 @@ fn go_builds_once_and_its_race_repeats() {
 
     directory.run("exec --seeds 3 -- go test -run Nothing ./...").assert_error("no test has run");
     directory.write("race/race_test.go", "mistake");
-    directory.run("exec --seeds 3 -- go test ./...").assert_error("could not build the tests");
+    directory.run("exec --seeds 3 -- go test ./race").assert_error("could not build the tests");
 }
 
 #[test]

@@ -49,14 +49,17 @@ fn roles_start_in_order_and_a_job_runs_once() {
 }
 
 #[test]
-fn cache_is_reused_until_it_is_damaged_or_stale_and_changes_no_log() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_cache_is_reused_until_it_is_damaged_or_stale_and_changes_no_log() {
     let Some(directory) = prepared(TEST) else { return };
     let log = || {
         directory.run("replay test.toml --seed 1 --log log").exits_with(0);
         directory.read("log")
     };
     let cold = log();
-    let entry = fs::read_dir(directory.path("cache")).unwrap().next().unwrap().unwrap().path();
+    let mut paths =
+        fs::read_dir(directory.path("cache")).unwrap().map(|entry| entry.unwrap().path());
+    let entry = paths.find(|path| path.extension().is_some_and(|it| it == "orrery-disk")).unwrap();
     let written = || entry.metadata().unwrap().modified().unwrap();
 
     let first_written = written();

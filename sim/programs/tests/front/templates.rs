@@ -235,18 +235,21 @@ int main(int count, char **words) {
 }
 
 #[test]
-fn assertions_that_go_elsewhere_are_listed() {
-    let script = format!(
-        r#"echo '{START}false}}}}' > $ANTITHESIS_OUTPUT_DIR/other.jsonl
-env -i sh -c '[ ! -e /usr/lib/libvoidstar.so ]'
-echo '{{"antithesis_error": {{}}}}' > {FILE}"#
-    );
-    let Some(output) = run_driver(&script) else { return };
-
-    let stdout = output.exits_with(0).stdout;
-    for gap in ["to a file other than", "has lost or changed", "`antithesis_error`"] {
-        assert!(stdout.contains(gap), "expected {gap:?} in: {stdout}");
+fn assertions_that_go_elsewhere_leave_no_verdict() {
+    for (script, cause) in [
+        (format!("echo '{START}false}}}}' > $ANTITHESIS_OUTPUT_DIR/other"), "to a file other than"),
+        ("env -i sh -c '[ ! -e /usr/lib/libvoidstar.so ]'".into(), "has lost or changed"),
+    ] {
+        let Some(output) = run_driver(&script) else { return };
+        output.assert_error(cause);
     }
+}
+
+#[test]
+fn error_of_an_sdk_leaves_no_verdict() {
+    let script = format!(r#"echo '{{"antithesis_error": {{}}}}' > {FILE}"#);
+    let Some(output) = run_driver(&script) else { return };
+    output.assert_error("may have dropped assertions");
 }
 
 #[test]

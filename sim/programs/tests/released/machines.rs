@@ -37,8 +37,11 @@ fn scenario_of_revision_3_keeps_its_verdict() {
     let failure = directory.run(&format!("{replay} --json")).exits_with(1).json();
     assert_eq!(failure["violation"]["property"], "every saved item is listed");
 
+    // The fix removes the site of its fault.
     directory.edit("tool.toml", r#"FIXED = """#, r#"FIXED = "1""#);
-    directory.run(replay).exits_with(0);
+    let fixed = directory.run(&format!("{replay} --json")).exits_with(2).json();
+    assert!(fixed["violation"].is_null(), "{fixed:#}");
+    assert_eq!(fixed["omissions"].as_array().unwrap().len(), 1);
 }
 
 #[test]
@@ -81,7 +84,7 @@ fn exec_keeps_the_flags_for_its_size() {
 
     let write = "dd if=/dev/zero of=file bs=1M count=2";
     directory.run(&format!("exec --disk 4MiB -- {write}")).exits_with(0);
-    directory.run(&format!("exec --disk 1MiB -- {write}")).exits_with(124);
+    directory.run(&format!("exec --disk 1MiB -- {write}")).exits_with(2);
 }
 
 #[test]

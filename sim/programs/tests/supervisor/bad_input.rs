@@ -58,9 +58,21 @@ fn program_that_spins() {
 }
 
 #[test]
-fn program_that_calls_without_end() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_program_that_calls_without_end() {
     require_support!();
     assert_fails(probe("busy"), "system calls without waiting once");
+}
+
+#[test]
+fn step_that_is_slow_in_real_time_is_no_finding() {
+    require_support!();
+    let role = probe("busy").role("node", 1..=1);
+    let timeout = std::time::Duration::from_millis(200);
+    let failure = Test::new(|sim| sim.role(role).step_timeout(timeout)).failure();
+
+    assert_eq!(failure.violation.property, "configuration", "{failure}");
+    assert!(failure.violation.what.contains("there is no verdict"), "{failure}");
 }
 
 #[test]
@@ -94,7 +106,11 @@ fn machine_that_forbids_ptrace() {
 fn no_process_outlives_a_test_that_is_killed() {
     require_support!();
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "supervisor::bad_input::program_that_calls_without_end"]);
+    command.args([
+        "--ignored",
+        "--exact",
+        "supervisor::bad_input::long_program_that_calls_without_end",
+    ]);
     let mut test = command.stdout(std::process::Stdio::null()).spawn().unwrap();
 
     // The inner test runs its program as a child of one of its threads.

@@ -95,8 +95,9 @@ fn memory_limit_names_the_process_and_the_key() {
         );
     }
 
-    let error = command("touch_memory").memory(16 * MIB).run(0).unwrap_err();
-    assert_mentions(&error.to_string(), &["more than 16 MiB of memory", "--memory"]);
+    let ending = command("touch_memory").memory(16 * MIB).run(0).unwrap().ending;
+    assert!(matches!(ending, Ending::Exceeded(_)), "{ending}");
+    assert_mentions(&ending.to_string(), &["the command uses more than 16 MiB", "--memory"]);
 }
 
 #[test]

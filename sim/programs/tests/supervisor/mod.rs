@@ -6,6 +6,7 @@ mod calls;
 mod coverage;
 mod crashes;
 mod disk;
+pub(crate) mod healthy;
 mod inotify;
 mod limits;
 mod name_server;

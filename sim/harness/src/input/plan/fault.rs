@@ -97,6 +97,7 @@ impl PlannedFault {
 
 /// A kind of fault, with its parameters: the extensible successor of [`FaultKind`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub enum PlannedKind {
     /// A kind that a scenario can hold too.

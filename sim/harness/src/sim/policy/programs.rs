@@ -390,16 +390,15 @@ impl ProgramPolicy<'_> {
         let summary = truncated(one_line(violation.what.lines().next().unwrap_or_default()));
         let line = format!("{subject} fails: {} ({summary})", violation.property);
 
-        let path = self.sim.output.checkpoint(Some(seed));
         let is_wanted = self.sim.output.is_command_line && violation.property != CONFIGURATION;
 
         match runner
             .failed_runs()
             .plan(seed)
             .filter(|_| is_wanted)
-            .map(|plan| failure::write(&path, &plan.text()))
+            .map(|plan| self.sim.output.save_checkpoint(Some(seed), plan))
         {
-            Some(Ok(())) => {
+            Some(Ok(path)) => {
                 format!("{line}; until it is shrunk, its scenario is {}", path.display())
             }
             Some(Err(error)) => format!("{line}; {}", error.violation.what),

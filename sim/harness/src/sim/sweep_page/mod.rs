@@ -9,16 +9,16 @@ use std::{fs, path::Path};
 use super::{
     arguments::{Command, Invocation},
     outcome::Interruption,
-    replay::create_directory,
     simulation::Simulation,
     summary::Summary,
 };
 use crate::{
-    node::{adapter::Adapter, checks::CONFIGURATION},
+    node::adapter::Adapter,
     record::tally::Topic,
     runner::Runner,
     story::timeline,
     util::{
+        conclusion::Conclusion,
         markup::{element, element_with_code, escaped},
         text::{count, print_stderr},
     },
@@ -50,7 +50,7 @@ impl Simulation {
 
         // A program may list the parent of this directory, which therefore must not change between its runs.
         let has_directory = self.checks.run_settings().is_costly
-            && create_directory(&self.output.scratch()).is_ok();
+            && failure::create_failure_directory(&self.output.scratch()).is_ok();
         self.sweep_page =
             chosen.or_else(|| has_directory.then(|| self.output.scratch().join(DEFAULT_NAME)));
         let _ = self.sweep_page.as_ref().map(fs::remove_file);
@@ -64,8 +64,8 @@ impl Simulation {
         let failures =
             Vec::from_iter(failure.into_iter().chain(failure.iter().flat_map(|it| &it.others)));
 
-        let class = if failures.is_empty() { "passed" } else { "failed" };
-        let mut top = header(class, &verdict(summary, &failures), summary);
+        let conclusion = failure.map_or(Conclusion::Passed, Failure::conclusion);
+        let mut top = header(conclusion, &headline(conclusion, summary), summary);
         top.extend(failures.iter().map(|failure| describe_failure(failure, path)));
         self.complete_page(runner, top, summary, &failures);
     }
@@ -74,7 +74,7 @@ impl Simulation {
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn write_interrupted_page(&self, runner: &Runner, interruption: &Interruption) {
         let Interruption { summary, next_command, .. } = interruption;
-        let top = header("interrupted", &interruption.headline(), summary)
+        let top = header(interruption.conclusion(), &interruption.headline(), summary)
             + &element("p", "Continue it with:")
             + &element("pre", next_command);
         self.complete_page(runner, top, summary, &[]);
@@ -115,16 +115,21 @@ impl Simulation {
     }
 }
 
-fn verdict(Summary { swept, .. }: &Summary, failures: &[&Failure]) -> String {
-    match failures {
-        [] => format!("{} passed", count(swept.seeds, "seed")),
-        [first, ..] if first.violation.property == CONFIGURATION => "No verdict".into(),
-        _ if swept.failed.is_empty() => "FAILED".into(),
-        _ => format!("FAILED in {} of {}", swept.failed.len(), count(swept.seeds, "seed")),
+fn headline(conclusion: Conclusion, Summary { swept, .. }: &Summary) -> String {
+    let seeds = count(swept.seeds, "seed");
+    match conclusion {
+        Conclusion::Passed => format!("{seeds} passed"),
+        Conclusion::Failed if swept.failed.is_empty() => "FAILED".into(),
+        Conclusion::Failed => format!("FAILED in {} of {seeds}", swept.failed.len()),
+        Conclusion::NoVerdict | Conclusion::Interrupted(_) => "No verdict".into(),
     }
 }
 
-fn header(class: &str, verdict: &str, Summary { regressions, swept, .. }: &Summary) -> String {
+fn header(
+    conclusion: Conclusion,
+    headline: &str,
+    Summary { regressions, swept, .. }: &Summary,
+) -> String {
     let totals = format!(
         "{} s simulated in {:.1} s, {}, {}, {} replayed",
         swept.simulated_us / 1_000_000,
@@ -135,8 +140,9 @@ fn header(class: &str, verdict: &str, Summary { regressions, swept, .. }: &Summa
     );
 
     format!(
-        "<header class=\"{class}\">{}{}</header>",
-        element("h1", verdict),
+        "<header class=\"{}\">{}{}</header>",
+        conclusion.name(),
+        element("h1", headline),
         element("p", &totals)
     )
 }

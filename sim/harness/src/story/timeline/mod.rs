@@ -58,9 +58,9 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
     let names = scenario.cluster.node_names();
 
     let (mut items, logs) = match scenario.cluster.story_style() {
-        StoryStyle::Events => (builder::items(verdict, &mut narrator, &scenario.cluster), None),
+        StoryStyle::Events => (builder::items(verdict, &mut narrator, scenario), None),
         StoryStyle::Causes => {
-            let items = builder::program_items(verdict, &scenario.cluster);
+            let items = builder::program_items(verdict, scenario);
             (dimmed(items), Some(logs::logs(&verdict.told)))
         }
     };
@@ -110,7 +110,7 @@ pub(super) fn program_story<S: HasNarrator>(
     width: usize,
 ) -> Story {
     let names = scenario.cluster.node_names();
-    let mut items = builder::program_items(verdict, &scenario.cluster);
+    let mut items = builder::program_items(verdict, scenario);
     let weights = causes::weigh(&items);
     for item in &mut items {
         item.name_nodes(&names);
@@ -138,7 +138,7 @@ pub(crate) fn moments_of_faults<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
 ) -> Vec<Moment> {
-    let faults = builder::program_items(verdict, &scenario.cluster)
+    let faults = builder::program_items(verdict, scenario)
         .into_iter()
         .filter(|item| item.kind == Kind::Fault);
     let moment_of = |fault: Item| Moment {

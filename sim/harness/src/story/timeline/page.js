@@ -276,7 +276,7 @@ function renderSummary() {
   Object.assign(byId("notice"), { textContent: notice, hidden: !notice });
   if (run.incomplete) {
     const [headline, ...omissions] = run.incomplete;
-    document.title = "Incomplete pass";
+    document.title = "Incomplete run";
     byId("summary").className = "incomplete";
     byId("verdict").textContent = headline;
     byId("what").textContent = `\n${omissions.join("\n")}`;

@@ -32,14 +32,14 @@ impl Report<'_> {
     /// Returns the schedule to which the failure has shrunk, if it has.
     pub(super) fn print(&self) -> Option<Schedule> {
         let Failure { program, run, .. } = self.failure;
-        let Output { seed, date, ending, .. } = &run.output;
+        let Output { seed, ending, .. } = &run.output;
         let place = program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
         remark(&format!("seed {seed} failed{place}: {ending}"));
-        remark(&describe_start(&run.output));
+        remark(&format!("its clock started at {}", Date::describe_start(run.output.date, *seed)));
 
-        // Each run of a command that exceeds a limit takes as long as that allows.
+        // Each run of a command that spins takes as long as the limit on that allows.
         let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
-        let can_shrink = !time.is_zero() && !matches!(ending, Ending::Exceeded(_));
+        let can_shrink = !time.is_zero() && !matches!(ending, Ending::Spinning(_));
         let shrunk = if can_shrink { self.shrink(time) } else { None };
         let saved = shrunk.as_ref().and_then(|schedule| self.save(schedule));
         let needs_stalls = shrunk.as_ref().is_some_and(|schedule| !schedule.stalls().is_empty());
@@ -49,7 +49,7 @@ impl Report<'_> {
             );
         }
 
-        let source = seed_flags(*seed, *date);
+        let source = seed_flags(*seed, self.search.date);
         if let Some(signal) = interrupt::received() {
             let flags = format!("{source} --seeds 1{}", search_flags(self.arguments));
             let command = self.repeating_command(&flags);
@@ -61,8 +61,14 @@ impl Report<'_> {
             let flags = format!("--gdb {}", saved.as_ref().unwrap_or(&source));
             remark(&format!("debug it with: {}", self.repeating_command(&flags)));
         }
-        remark(&format!("repeat it with: {}", self.repeating_command(&source)));
+        self.print_repetition();
         shrunk
+    }
+
+    pub(super) fn print_repetition(&self) {
+        let seed = seed_flags(self.failure.run.output.seed, self.search.date);
+        let source = format!("{seed}{}", stall_flags(self.arguments));
+        remark(&format!("repeat it with: {}", self.repeating_command(&source)));
     }
 
     fn shrink(&self, time: Duration) -> Option<Schedule> {
@@ -122,7 +128,7 @@ impl Report<'_> {
 /// Chooses the file for a schedule. One of another date stays, because an earlier search has printed a command that runs it.
 fn path_of_stalls(schedule: &Schedule) -> PathBuf {
     let seed = schedule.seed;
-    let date = schedule.date.map_or_else(|| "undated".into(), |date| date.to_string());
+    let date = schedule.date.expect("a search has a date");
     let path_of =
         |suffix: &str| Path::new(SAVE_DIRECTORY).join(format!("seed-{seed}{suffix}.toml"));
     let is_taken =
@@ -139,18 +145,9 @@ fn path_of_stalls(schedule: &Schedule) -> PathBuf {
     path
 }
 
-/// Names the time at which a run has started, which may be the cause of its failure.
-pub(super) fn describe_start(output: &Output) -> String {
-    let start = Date::describe_start(output.date, output.seed);
-    let cause =
-        if output.date.is_none() { ", as with every --seed that has no --date" } else { "" };
-    format!("its clock started at {start}{cause}")
-}
-
 /// Returns the flags that choose a seed, on any day.
-pub(super) fn seed_flags(seed: u64, date: Option<Date>) -> String {
-    let date = date.map(|date| format!(" --date {date}")).unwrap_or_default();
-    format!("--seed {seed}{date}")
+pub(super) fn seed_flags(seed: u64, date: Date) -> String {
+    format!("--seed {seed} --date {date}")
 }
 
 /// Returns the flags that another search needs beside its seeds and its time, each after a space.

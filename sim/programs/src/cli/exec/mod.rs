@@ -3,15 +3,17 @@
 mod failure;
 pub(super) mod printer;
 mod search;
+mod verdict;
 
 use std::{cell::RefCell, io, process::ExitCode, rc::Rc};
 
-use harness::{Date, low_level::text::count};
+use harness::{Date, conclusion::Conclusion, low_level::text::count};
 
 use self::{
-    failure::{create_tagged_directory, describe_start},
+    failure::create_tagged_directory,
     printer::{BROKEN_PIPE, Printer, details, remark},
-    search::{Verdict, search, seeds_of},
+    search::{search, seeds_of},
+    verdict::Verdict,
 };
 use super::arguments::Exec;
 use crate::{
@@ -50,8 +52,8 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
     }
     let suite = prepare(arguments)?;
 
-    // The default follows the build, which may create a certificate. A seed that is named without a date must repeat its run on any day.
-    let date = given_date.or_else(|| arguments.seed.is_none().then(Date::tomorrow));
+    // The default follows the build, which may create a certificate.
+    let date = given_date.unwrap_or_else(Date::tomorrow);
     let max_delay = arguments.max_delay.unwrap_or(DEFAULT_MAX_DELAY);
     let schedule = saved.unwrap_or_else(|| Schedule::of_seed(*seeds.start(), date, max_delay));
     if let Some(date) = schedule.date.filter(|_| arguments.verbose) {
@@ -65,10 +67,11 @@ pub(super) fn run(arguments: &Exec) -> Result<ExitCode, String> {
         run_once(arguments, &suite, &schedule)?
     };
 
-    if let Some(recorded) = verdict.recorded {
+    let mut verdict = verdict.with_build(&suite);
+    if let Some(recorded) = verdict.recorded.take() {
         recorded.debug(arguments.debugger.request())?;
     }
-    Ok(verdict.exit_code.into())
+    Ok(verdict.exit_code())
 }
 
 fn prepare(arguments: &Exec) -> Result<Suite, String> {
@@ -112,6 +115,7 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verd
     let mut printer = Printer::new(arguments.verbose, arguments.calls);
     let mut has_tests = false;
     let mut failure = None;
+    let mut missed_stall = None;
     let mut recorded = None;
     for program in &suite.programs {
         if let Some(name) = &program.name {
@@ -130,42 +134,43 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verd
         if failure.is_none() && !(ending.is_success() && summary.is_empty()) {
             recorded = run.recorded.take();
         }
-        report_run(arguments, schedule, run);
-        if !ending.is_success() {
-            let goes_on = suite.goes_on_after_failure && ending != BROKEN_PIPE;
-            failure.get_or_insert(ending);
-            if !goes_on {
-                break;
-            }
+        let struck = schedule.check_struck(&run.stalls);
+        report_run(arguments, schedule, &struck, run);
+        if ending.is_success() {
+            missed_stall = missed_stall.or(struck.err());
+            continue;
+        }
+
+        let identity = summary.identity(&ending);
+        failure.get_or_insert(Verdict::of_failure(suite, &ending, &identity, &summary.refusals));
+        if !suite.goes_on_after_failure || ending == BROKEN_PIPE {
+            break;
         }
     }
 
-    let ending = failure.or(has_tests.then_some(Ending::Exited(0))).ok_or(NO_TEST)?;
-    Ok(Verdict { exit_code: suite.exit_code(&ending), recorded })
+    let mut verdict = match (failure, missed_stall) {
+        (Some(failure), _) => failure,
+        (None, _) if !has_tests && suite.failures.is_empty() => return Err(NO_TEST.into()),
+        (None, Some(reason)) => Verdict::none(&reason),
+        (None, None) => Verdict::of(Conclusion::Passed),
+    };
+    verdict.recorded = recorded;
+    Ok(verdict)
 }
 
-/// Describes an ending that the exit code does not show, and the listed stalls.
-fn report_run(arguments: &Exec, schedule: &Schedule, mut run: Run) {
+/// Describes an ending that the exit code does not show, and the listed stalls. `struck` is whether all of those have struck.
+fn report_run(arguments: &Exec, schedule: &Schedule, struck: &Result<(), String>, mut run: Run) {
+    // The verdict names a limit, and a stall that a pass has missed.
     let ending = &run.output.ending;
-    if !matches!(ending, Ending::Exited(_)) && *ending != BROKEN_PIPE {
+    if !matches!(ending, Ending::Exited(_) | Ending::Exceeded(_)) && *ending != BROKEN_PIPE {
         remark(&ending.to_string());
     }
 
-    if arguments.seed.is_some() && schedule.date.is_none() && !ending.is_success() {
-        remark(&describe_start(&run.output));
-    }
-
-    let listed = schedule.stalls().len();
-    if arguments.stalls.is_none() {
-        run.notes.clear();
-    } else if run.stalls.len() < listed {
-        remark(&format!(
-            "{} of {} struck; check the file, or search again if the program has changed",
-            run.stalls.len(),
-            count(listed, "stall")
-        ));
-    } else {
-        remark(&format!("{} struck", count(listed, "stall")));
+    match struck {
+        _ if arguments.stalls.is_none() => run.notes.clear(),
+        Ok(()) => remark(&format!("{} struck", count(schedule.stalls().len(), "stall"))),
+        Err(reason) if !ending.is_success() => remark(reason),
+        Err(_) => {}
     }
     details(&describe(run));
 }

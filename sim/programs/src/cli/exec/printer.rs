@@ -52,7 +52,11 @@ impl Printer {
             Event::Gap(gap) if self.is_verbose => {
                 line(format!("not checked here: {}", one_line(&gap)))
             }
-            Event::Gap(_) | Event::Report(_) => Ok(()),
+            Event::Gap(_)
+            | Event::Refusal(_)
+            | Event::Retraction(_)
+            | Event::Limit(_)
+            | Event::Report(_) => Ok(()),
         };
 
         written.map_err(|error| match error.kind() {

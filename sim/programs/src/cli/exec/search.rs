@@ -4,6 +4,7 @@ use std::{ops::RangeInclusive, time::Instant};
 
 use harness::{
     Date,
+    conclusion::Conclusion,
     interrupt::{self, Signal},
     low_level::text::count,
 };
@@ -11,6 +12,7 @@ use harness::{
 use super::{
     failure::{Report, command_with, search_flags, seed_flags},
     printer::{BROKEN_PIPE, Printer, remark},
+    verdict::Verdict,
 };
 use crate::{
     cli::arguments::Exec,
@@ -26,13 +28,6 @@ use crate::{
     },
     supervision::Event,
 };
-
-/// The result of a search, or of one run of each program.
-pub(super) struct Verdict {
-    pub(super) exit_code: u8,
-    /// The run to debug, if a debugger is wanted.
-    pub(super) recorded: Option<RecordedRun>,
-}
 
 struct Progress {
     printer: Printer,
@@ -70,7 +65,7 @@ pub(super) fn search(
     arguments: &Exec,
     suite: &Suite,
     seeds: RangeInclusive<u64>,
-    date: Option<Date>,
+    date: Date,
 ) -> Result<Verdict, String> {
     let _signals = interrupt::catch_signals();
     let search = Search {
@@ -91,42 +86,57 @@ pub(super) fn search(
     let record =
         search.run(&suite.programs, seeds, &mut Progress { printer, started: Instant::now() })?;
 
-    let mut recorded = None;
-    let exit_code = match &record.outcome {
+    Ok(match &record.outcome {
         Outcome::Passed => {
             report_pass(suite, &record);
-            0
+            Verdict::of(Conclusion::Passed)
         }
-        Outcome::Failed(failure) => {
-            // After a pass, the seed's order must be the cause even of such an ending.
-            let ending = &failure.run.output.ending;
-            let is_first = record.passed == 0;
-            // With `-x`, pytest-xdist reports a failed test as an interruption.
-            let may_lack_verdict = is_first && !failure.identity.names_failure();
-            if let Some(cause) = suite.obstacle(ending).filter(|_| may_lack_verdict) {
-                remark(&format!("no verdict: {cause}"));
-            } else {
-                let may_always_fail = is_first && suite.runner.is_some();
-                let shrunk =
-                    Report { arguments, search: &search, failure, may_always_fail }.print();
-                if arguments.debugger.is_wanted() {
-                    recorded = record_failure(&search, failure, shrunk)?;
-                }
-            }
-            suite.exit_code(ending)
-        }
+        Outcome::Failed(failure) => judge(arguments, suite, &search, failure, record.passed == 0)?,
         Outcome::Stopped { seed, ending } => {
             if *ending != BROKEN_PIPE {
                 remark(&format!("seed {seed} failed: {ending}"));
             }
-            suite.exit_code(ending)
+            Verdict::of_ending(suite, ending)
         }
         Outcome::Interrupted(signal) => {
             report_interruption(arguments, date, &record, *signal);
-            signal.exit_code()
+            Verdict::of(Conclusion::Interrupted(*signal))
         }
-    };
-    Ok(Verdict { exit_code, recorded })
+    })
+}
+
+/// Reports a seed that has not passed, and shrinks it if it is a finding. `is_first` is whether no seed has passed before.
+fn judge(
+    arguments: &Exec,
+    suite: &Suite,
+    search: &Search,
+    failure: &Failure,
+    is_first: bool,
+) -> Result<Verdict, String> {
+    let Failure { run, identity, refusals, .. } = failure;
+    let ending = &run.output.ending;
+
+    // After a pass, the seed's order must be the cause even of such an ending. With `-x`, pytest-xdist reports a failed test as an
+    // interruption.
+    let may_lack_verdict = is_first && !identity.names_failure();
+    if let Some(cause) = suite.obstacle(ending).filter(|_| may_lack_verdict) {
+        remark(&format!("no verdict: {cause}"));
+        return Ok(Verdict::of_ending(suite, ending));
+    }
+
+    let mut verdict = Verdict::of_failure(suite, ending, identity, refusals);
+    let may_always_fail = is_first && suite.runner.is_some();
+    let report = Report { arguments, search, failure, may_always_fail };
+    if identity.limit.is_some() {
+        report.print_repetition();
+        return Ok(verdict);
+    }
+
+    let shrunk = report.print();
+    if arguments.debugger.is_wanted() {
+        verdict.recorded = record_failure(search, failure, shrunk)?;
+    }
+    Ok(verdict)
 }
 
 /// Records a failure for the debugger, with the stalls to which it has shrunk, or else those of its seed. A signal cancels that.
@@ -160,7 +170,7 @@ fn report_pass(suite: &Suite, record: &Record) {
 }
 
 /// Prints the results so far, and the command that runs the seeds and the time that are left.
-fn report_interruption(arguments: &Exec, date: Option<Date>, record: &Record, signal: Signal) {
+fn report_interruption(arguments: &Exec, date: Date, record: &Record, signal: Signal) {
     let Exec { seed, seeds, time, only, .. } = arguments;
     let mut flags = seed_flags(seed.unwrap_or(0) + record.passed, date);
     flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - record.passed)));

@@ -24,7 +24,7 @@ pub(in crate::cli) struct Flaky {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(super) time: Option<Duration>,
     /// Make this many runs with disturbances. They are the same in each search on one date.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=u64::from(u32::MAX)))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=u64::from(u32::MAX)))]
     pub(super) seeds: Option<u64>,
     /// Draw other runs.
     #[arg(long, default_value_t = 0)]
@@ -53,8 +53,8 @@ pub(in crate::cli) struct Flaky {
     /// Take the results from this JUnit file, or directory of them, which the command writes.
     #[arg(long, value_name = "PATH")]
     pub(super) results: Option<String>,
-    /// Repeat the failure that a search has saved in this file, with the command in it.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["command", "time", "seeds", "seed", "test", "causes", "max_delay", "date", "timeout", "results", "shard", "Machine", "Policy"])]
+    /// Repeat the failure that a search has saved in this file. If it passes, search its test.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["test", "causes", "timeout", "results", "shard", "no_breakpoints", "read_only", "disk", "memory", "image", "Policy"])]
     pub(super) replay: Option<PathBuf>,
     #[command(flatten)]
     pub(super) debugger: Debugger,
@@ -85,13 +85,13 @@ pub(in crate::cli) struct Flaky {
     pub(super) command: Vec<String>,
 }
 
-/// The flags that decide which flaky tests fail the command, and how CI learns of them. `merge` has them too.
+/// The flags that decide which tests fail the command, and how CI learns of them. `merge` has them too.
 #[derive(Args, Default, PartialEq)]
 pub(in crate::cli) struct Policy {
-    /// Do not fail for the flaky tests that this file lists, one on each line [default: known.txt in the directory].
+    /// Do not fail for the tests and the errors that this file lists, one on each line [default: known.txt in the directory].
     #[arg(long, value_name = "FILE")]
     pub(super) known: Option<PathBuf>,
-    /// Add the new flaky tests to that file.
+    /// Add the tests and the errors that would fail the command to that file.
     #[arg(long)]
     pub(super) add_known: bool,
     /// Do not fail for a flaky test that needs a thread to be at least this late, such as 500ms.
@@ -133,6 +133,7 @@ impl Flaky {
             }),
             jobs: job_count(self.jobs),
             max_delay: self.max_delay.unwrap_or(defaults.max_delay),
+            tolerance: self.policy.tolerate,
             causes: if self.causes.is_empty() {
                 CAUSES.into()
             } else {

@@ -1,9 +1,11 @@
 //! The result as JUnit's XML. It has a failure or an error exactly if the exit code is not 0.
 
+use harness::conclusion::Conclusion;
+
 use super::{
     markup::{escaped, escaped_lines},
     phrases,
-    review::{Conclusion, Review, Status},
+    review::{Review, Status},
 };
 use crate::flaky::TestReport;
 
@@ -25,15 +27,22 @@ pub(super) fn report(review: &Review) -> String {
         suite.add_test(review, test, status);
     }
 
-    let obstacle = Vec::from_iter(phrases::obstacle(review));
+    for error in &review.new_errors {
+        let lines = phrases::lines(error);
+        suite.add_error(&phrases::first_line(error), "outside any test", &lines);
+    }
+
+    let obstacles = phrases::obstacles(review);
     match review.conclusion() {
-        Conclusion::Interrupted => suite.add_error("interrupted", &obstacle),
-        Conclusion::NoVerdict => suite.add_error("no verdict", &obstacle),
+        Conclusion::Interrupted(_) => suite.add_error(NAME, "interrupted", &obstacles),
+        Conclusion::NoVerdict => suite.add_error(NAME, "no verdict", &obstacles),
         Conclusion::Passed | Conclusion::Failed => {}
     }
 
     let mut notes = vec![phrases::heading(report)];
-    notes.extend(report.errors.iter().flat_map(|error| phrases::lines(&format!("error: {error}"))));
+    for error in &review.known_errors {
+        notes.extend(phrases::lines(&format!("known error: {error}")));
+    }
     notes.extend(
         report.not_checked.iter().map(|gap| format!("not checked: {}", phrases::line(gap))),
     );
@@ -44,13 +53,13 @@ pub(super) fn report(review: &Review) -> String {
 /// Formats a search that has ended with an error, and so has no report.
 pub(super) fn error(message: &str) -> String {
     let mut suite = Suite::default();
-    suite.add_error("no verdict", &phrases::lines(message));
+    suite.add_error(NAME, "no verdict", &phrases::lines(message));
     suite.text(0.0, &[])
 }
 
 impl Suite {
     fn add_test(&mut self, review: &Review, test: &TestReport, status: Status) {
-        let lines = describe(test);
+        let lines = describe(review, test);
         let output = format!("<system-out>{}</system-out>", escaped_lines(&lines));
 
         let body = match status {
@@ -63,6 +72,15 @@ impl Suite {
                     format!("flaky in {}: {}", phrases::rate(test.rate), summaries.join("; "));
                 problem("failure", cause.as_deref().unwrap_or("unknown"), &message, &lines)
             }
+            Status::Broken => {
+                self.failures += 1;
+                let message = format!("failed {}", phrases::rate(test.rate));
+                problem("failure", status.label(), &message, &lines)
+            }
+            _ if review.effect_of(status) == Conclusion::NoVerdict => {
+                self.errors += 1;
+                problem("error", status.label(), &phrases::lack_of_verdict(test), &lines)
+            }
             _ => {
                 self.skipped += 1;
                 let excuse = phrases::excuse(review, status).map(|excuse| format!(": {excuse}"));
@@ -73,10 +91,10 @@ impl Suite {
         self.add_case(&review.report.runner, &test.name, &body);
     }
 
-    fn add_error(&mut self, kind: &str, lines: &[String]) {
+    fn add_error(&mut self, name: &str, kind: &str, lines: &[String]) {
         self.errors += 1;
         let message = lines.first().map_or("", String::as_str);
-        self.add_case(NAME, NAME, &problem("error", kind, message, lines));
+        self.add_case(NAME, name, &problem("error", kind, message, lines));
     }
 
     fn add_case(&mut self, class: &str, name: &str, body: &str) {
@@ -100,7 +118,7 @@ impl Suite {
     }
 }
 
-fn describe(test: &TestReport) -> Vec<String> {
+fn describe(review: &Review, test: &TestReport) -> Vec<String> {
     let rate = || format!("failed {}", phrases::rate(test.rate));
     let mut lines = vec![phrases::comparison(test).unwrap_or_else(rate)];
     lines.extend(phrases::refusals(test));
@@ -108,7 +126,9 @@ fn describe(test: &TestReport) -> Vec<String> {
     for finding in &test.findings {
         lines.push(format!("{}: {}", finding.cause, phrases::summary(finding)));
         lines.extend(phrases::evidence(finding));
-        lines.extend(phrases::repeat_command(finding).map(|command| format!("repeat: {command}")));
+        lines.extend(
+            phrases::repeat_command(review, finding).map(|command| format!("repeat: {command}")),
+        );
     }
     lines
 }

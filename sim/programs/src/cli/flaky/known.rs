@@ -1,4 +1,4 @@
-//! The file of known flaky tests: one name on each line, and comments that start with `#`.
+//! The file of known tests and errors: one name on each line, and comments that start with `#`.
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,7 @@ const MAX_MEBIBYTES: u64 = 4;
 /// The number of a line's `#` that may start its comment. Each costs a comparison of the line.
 const MAX_COMMENT_STARTS: usize = 8;
 
-const HEADER: &str = "# The flaky tests that `orrery-sim flaky` does not fail for. Remove a line once its test is fixed.\n";
+const HEADER: &str = "# The tests and the errors that `orrery-sim flaky` does not fail for. Remove a line once its test is fixed.\n";
 
 #[derive(Default)]
 pub(super) struct KnownTests {

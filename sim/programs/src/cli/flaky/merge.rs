@@ -51,6 +51,7 @@ pub(super) fn merge(shards: &[ShardFile], directory: &Path) -> Merged {
         is_interrupted: false,
         tests,
         errors: distinct(reports().flat_map(|report| &report.errors)),
+        obstacles: distinct(reports().flat_map(|report| &report.obstacles)),
         not_checked: distinct(reports().flat_map(|report| &report.not_checked)),
     };
     Merged { report, plans }
@@ -83,7 +84,7 @@ fn merge_test(parts: &[Part], directory: &Path, plans: &mut Plans) -> TestReport
     let verdict = if has(Verdict::Flaky) || has(Verdict::Broken) && has(Verdict::Passed) {
         Verdict::Flaky
     } else {
-        let verdicts = [Verdict::Broken, Verdict::Passed, Verdict::Skipped];
+        let verdicts = [Verdict::Broken, Verdict::Limited, Verdict::Passed, Verdict::Skipped];
         verdicts.into_iter().find(|verdict| has(*verdict)).unwrap_or(Verdict::NotRun)
     };
 
@@ -93,7 +94,7 @@ fn merge_test(parts: &[Part], directory: &Path, plans: &mut Plans) -> TestReport
             plans.extend(file.clone().zip(plan.cloned()));
             Finding { file, ..finding }
         });
-    let refused = tests().filter(|_| verdict == Verdict::Broken).flat_map(|test| &test.refused);
+    let refused = tests().flat_map(|test| &test.refused);
 
     TestReport {
         name: parts[0].test.name.clone(),
@@ -112,7 +113,9 @@ fn merge_test(parts: &[Part], directory: &Path, plans: &mut Plans) -> TestReport
 /// Keeps the best finding for each cause, as a search does.
 fn distinct_findings<'a>(parts: &[Part<'a>], verdict: Verdict) -> Vec<Candidate<'a>> {
     let mut best: BTreeMap<Cause, Candidate> = BTreeMap::new();
-    for Part { shard, test } in parts {
+    let is_outranked =
+        |test: &TestReport| test.verdict == Verdict::Limited && verdict != test.verdict;
+    for Part { shard, test } in parts.iter().filter(|part| !is_outranked(part.test)) {
         for finding in &test.findings {
             let plan = finding.file.as_ref().and_then(|file| shard.plans.get(file));
             let mut finding = finding.clone();

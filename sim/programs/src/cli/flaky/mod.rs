@@ -26,8 +26,9 @@ use std::{
 
 use harness::{
     Date,
-    interrupt::{self, Signal},
-    low_level::shard::Shard,
+    conclusion::Conclusion,
+    interrupt,
+    low_level::{ignore_pages, shard::Shard},
 };
 
 pub(super) use self::{
@@ -35,20 +36,17 @@ pub(super) use self::{
     outputs::Outputs,
     shard::is_shard,
 };
-use self::{merge::Merged, outputs::Results, shard::ShardFile};
-use super::exec::printer::remark;
-use crate::flaky::{
-    Report,
-    options::{Meter, Options},
-    search::search,
+use self::{
+    merge::Merged,
+    outputs::{Results, Scope},
+    shard::ShardFile,
 };
+use super::exec::printer::remark;
+use crate::flaky::{Report, options::Options, search::search};
 
 pub(super) fn run(arguments: &Flaky) -> Result<ExitCode, String> {
     let _signals = interrupt::catch_signals();
-    if let Some(path) = &arguments.replay {
-        return replay::run(path, arguments.json, &arguments.debugger).map(ExitCode::from);
-    }
-    if arguments.debugger.is_wanted() {
+    if arguments.replay.is_none() && arguments.debugger.is_wanted() {
         return Err(
             "--gdb needs --replay, with the file of a failure that a search has saved".into()
         );
@@ -62,33 +60,38 @@ pub(super) fn run(arguments: &Flaky) -> Result<ExitCode, String> {
         is_verbose: arguments.verbose,
     };
 
-    let code = match arguments.shard.zip(arguments.out.as_deref()) {
-        Some((shard, out)) => run_shard(&options, &outputs, shard, out),
-        None => outputs.present(true, || {
+    let conclusion = if let Some(path) = &arguments.replay {
+        replay::run(path, &options, &outputs, &arguments.debugger)
+    } else if let Some((shard, out)) = arguments.shard.zip(arguments.out.as_deref()) {
+        run_shard(&options, &outputs, shard, out)
+    } else {
+        outputs.present(Scope::Search, || {
             let report = search_with_progress(&options, &outputs)?;
             Ok(Results { report, is_selection: options.test.is_some() })
-        }),
+        })
     };
 
     // Ctrl-C also reaches a build, which then fails.
-    code.or_else(|error| {
-        let code = interrupt::received().map(Signal::exit_code).ok_or_else(|| error.clone())?;
+    let conclusion = conclusion.or_else(|error| {
+        let signal = interrupt::received().ok_or_else(|| error.clone())?;
         remark(&format!("interrupted, so there is no verdict: {error}"));
-        Ok(code)
-    })
-    .map(ExitCode::from)
+        Ok(Conclusion::Interrupted(signal))
+    });
+    conclusion.map(ExitCode::from)
 }
 
 fn search_with_progress(options: &Options, outputs: &Outputs) -> Result<Report, String> {
-    if outputs.is_json {
-        return search(options, &remark, &Meter::default());
-    }
-    progress::show(|meter| search(options, &progress::remark, meter))
+    progress::show(outputs.is_json, |remarks, meter| search(options, remarks, meter))
 }
 
-fn run_shard(options: &Options, outputs: &Outputs, shard: Shard, out: &Path) -> Result<u8, String> {
+fn run_shard(
+    options: &Options,
+    outputs: &Outputs,
+    shard: Shard,
+    out: &Path,
+) -> Result<Conclusion, String> {
     let mut is_unfinished = false;
-    let code = outputs.present(false, || {
+    let conclusion = outputs.present(Scope::Shard, || {
         files::prepare(out)?;
         let report = search_with_progress(options, outputs)?;
         is_unfinished = report.is_interrupted;
@@ -103,7 +106,7 @@ fn run_shard(options: &Options, outputs: &Outputs, shard: Shard, out: &Path) -> 
     })?;
 
     // Even after a failure, the exit code must make a scheduler run the shard again.
-    Ok(interrupt::received().filter(|_| is_unfinished).map_or(code, Signal::exit_code))
+    Ok(interrupt::received().filter(|_| is_unfinished).map_or(conclusion, Conclusion::Interrupted))
 }
 
 /// Merges the files of all shards of a search. It runs no test.
@@ -112,17 +115,19 @@ pub(super) fn merge(
     date: Option<Date>,
     outputs: &Outputs,
 ) -> Result<ExitCode, String> {
-    let code = outputs.present(true, || {
+    let conclusion = outputs.present(Scope::Search, || {
         let shards = shard::read_all(paths)?;
         let Merged { report, plans } = merge::merge(&shards, outputs.directory);
         if let Some(date) = date.filter(|date| *date != report.date) {
             return Err(format!("the shards have the date {}, and not {date}", report.date));
         }
 
+        // Otherwise the first write reports the error.
+        let _ = ignore_pages(outputs.directory);
         for (path, text) in &plans {
             files::write(path, text)?;
         }
         Ok(Results { report, is_selection: shards[0].is_selection })
     });
-    code.map(ExitCode::from)
+    conclusion.map(ExitCode::from)
 }

@@ -3,17 +3,16 @@
 use std::{fs, path::Path};
 
 use harness::{
+    conclusion::Conclusion,
     interrupt,
-    low_level::text::{count, print_stderr},
+    low_level::{
+        ignore_pages,
+        text::{count, print_stderr},
+    },
 };
 
 use super::{
-    arguments::Policy,
-    files, json, junit,
-    known::KnownTests,
-    page,
-    review::{Review, Status},
-    screen,
+    arguments::Policy, files, json, junit, known::KnownTests, page, review::Review, screen,
 };
 use crate::{
     cli::exec::printer::remark,
@@ -35,18 +34,25 @@ pub(super) struct Results {
     pub(super) is_selection: bool,
 }
 
+/// The part of a search that some results cover.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Scope {
+    Search,
+    Shard,
+}
+
 impl Outputs<'_> {
-    /// Checks the files, and presents the results of `work`. Returns the exit code.
+    /// Checks the files, and presents the results of `work`.
     pub(super) fn present(
         &self,
-        has_page: bool,
+        scope: Scope,
         work: impl FnOnce() -> Result<Results, String>,
-    ) -> Result<u8, String> {
+    ) -> Result<Conclusion, String> {
         let Policy { known, add_known, junit, .. } = self.policy;
         junit.as_deref().map(files::prepare).transpose()?;
 
         // After an error, the page and the JUnit file of an earlier search must not pass for those of this one.
-        let page = has_page.then(|| self.directory.join(page::NAME));
+        let page = (scope == Scope::Search).then(|| self.directory.join(page::NAME));
         if let Some(page) = &page {
             let _ = fs::remove_file(page);
         }
@@ -58,33 +64,40 @@ impl Outputs<'_> {
             }
         })?;
 
-        self.write(&results, known, page.as_deref())
+        self.write(&results, scope, known, page.as_deref())
     }
 
     fn write(
         &self,
         Results { report, is_selection }: &Results,
+        scope: Scope,
         mut known: KnownTests,
         page: Option<&Path>,
-    ) -> Result<u8, String> {
+    ) -> Result<Conclusion, String> {
         let review_with =
             |known: &KnownTests| Review::new(report, known, self.policy.tolerate, *is_selection);
         let mut review = review_with(&known);
 
+        // If the directory cannot be created, the warning on its page says so.
+        if page.is_some() {
+            let _ = ignore_pages(self.directory);
+        }
+
         // The results of a long search are printed even if a file cannot be written.
         let mut written = Ok(());
-        let new = review.names_with(Status::New);
+        let new = review.names_to_excuse();
         if self.policy.add_known && !new.is_empty() {
             written = known.add(&new);
             if written.is_ok() {
                 remark(&format!(
                     "added {} to {}",
-                    count(new.len(), "test"),
+                    count(new.len(), "line"),
                     file_name(&known.path)
                 ));
                 review = review_with(&known);
             }
         }
+        review.is_shard = scope == Scope::Shard;
         review.signal = interrupt::received().filter(|_| report.is_interrupted);
 
         if let Some(path) = page {
@@ -102,6 +115,6 @@ impl Outputs<'_> {
         } else {
             screen::text(&review, self.is_verbose)
         };
-        print(&output).and(written).map(|()| review.exit_code())
+        print(&output).and(written).map(|()| review.conclusion())
     }
 }

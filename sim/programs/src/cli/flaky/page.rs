@@ -1,12 +1,14 @@
 //! The result as one HTML file. It has no script, and all text passes through the functions of [`markup`](super::markup).
 
+use harness::conclusion::Conclusion;
+
 use super::{
     markup::{element, escaped_lines},
     phrases,
-    review::{Conclusion, Review, Status},
+    review::{Review, Status},
     timeline,
 };
-use crate::flaky::{Finding, TestReport};
+use crate::flaky::{Finding, TestReport, Verdict};
 
 /// Its name in the directory of saved failures.
 pub(super) const NAME: &str = "index.html";
@@ -31,21 +33,27 @@ pub(super) fn html(review: &Review) -> String {
     let mut body = header(review);
     body += &findings(review, &tests);
 
-    let errors = report.errors.iter().map(|error| preformatted(&phrases::lines(error)));
-    body += &list("Errors", errors);
+    for (title, errors) in [("Errors", &review.new_errors), ("Known errors", &review.known_errors)]
+    {
+        body += &list(title, errors.iter().map(|error| preformatted(&phrases::lines(error))));
+    }
     let gaps = report.not_checked.iter().map(|gap| element("span", &phrases::line(gap)));
     body += &list("Not checked", gaps);
     let notes = phrases::known_notes(review, MAX_ITEMS);
-    body += &list("Known flaky tests", notes.iter().map(|note| element("span", note)));
+    body += &list("Known tests", notes.iter().map(|note| element("span", note)));
 
     body += &table(review, &tests);
     include_str!("page.html").replacen("<!-- body -->", &body, 1)
 }
 
 fn header(review: &Review) -> String {
-    let class = if review.conclusion() == Conclusion::Passed { "passed" } else { "flaky" };
+    let class = match review.conclusion() {
+        Conclusion::Passed => "passed",
+        Conclusion::Failed => "flaky",
+        Conclusion::NoVerdict | Conclusion::Interrupted(_) => "no-verdict",
+    };
     let mut header = element("h1", &phrases::totals(review));
-    header.extend(phrases::obstacle(review).map(|obstacle| element("p", &obstacle)));
+    header.extend(phrases::obstacles(review).iter().map(|obstacle| element("p", obstacle)));
     header += &element("p", &phrases::heading(review.report));
     header +=
         &element("p", "A rate is that under the search's disturbances, and is no forecast for CI.");
@@ -59,7 +67,11 @@ fn findings(review: &Review, tests: &[(&TestReport, Status)]) -> String {
 
     let mut html = String::new();
     for (index, (test, status, finding)) in all.clone().take(MAX_FINDINGS).enumerate() {
-        let open = if index < MAX_OPEN && status == Status::New { " open" } else { "" };
+        let open = if index < MAX_OPEN && review.effect_of(status) != Conclusion::Passed {
+            " open"
+        } else {
+            ""
+        };
         html += &format!(
             "<details{open}><summary>{}</summary>{}</details>\n",
             title(test, status, finding),
@@ -71,10 +83,10 @@ fn findings(review: &Review, tests: &[(&TestReport, Status)]) -> String {
 
 fn title(test: &TestReport, status: Status, finding: &Finding) -> String {
     let rate = phrases::rate(test.rate);
-    let text = if status == Status::Broken {
-        rate
-    } else {
-        format!("{}, {rate}: {}", finding.cause, phrases::summary(finding))
+    let text = match test.verdict {
+        Verdict::Broken => rate,
+        Verdict::Limited => phrases::summary(finding),
+        _ => format!("{}, {rate}: {}", finding.cause, phrases::summary(finding)),
     };
     let name = element("code", &phrases::name(&test.name));
     format!("{} {name} {}", badge(status), element("span", &text))
@@ -90,10 +102,10 @@ fn explanation(review: &Review, test: &TestReport, status: Status, finding: &Fin
     let mut html = String::from_iter(notes.map(|note| element("p", &note)));
     html += &preformatted(&[phrases::refusals(test), phrases::evidence(finding)].concat());
 
-    if let Some(command) = phrases::repeat_command(finding) {
+    if let Some(command) = phrases::repeat_command(review, finding) {
         html += &format!("<p class=\"repeat\">Repeat it: {}</p>", element("code", &command));
     }
-    if let Some(command) = phrases::debug_command(finding) {
+    if let Some(command) = phrases::debug_command(review, finding) {
         html += &format!("<p class=\"repeat\">Debug it: {}</p>", element("code", &command));
     }
     html + &timeline::html(&finding.timeline)

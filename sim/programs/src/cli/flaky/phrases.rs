@@ -1,10 +1,13 @@
 //! The sentences that the screen, the page and JUnit share. Each is one line of bounded length, without control characters.
 
-use harness::low_level::text::{TIED, count, length, one_line};
+use harness::{
+    conclusion::Conclusion,
+    low_level::text::{TIED, count, length, one_line},
+};
 
-use super::review::{Conclusion, Review, Status};
+use super::review::{Review, Status};
 use crate::{
-    flaky::{Cause, Finding, Rate, Report, TestReport},
+    flaky::{Cause, Finding, Rate, Report, TestReport, trust},
     text::{excerpt, file_name, shell_word},
 };
 
@@ -14,8 +17,8 @@ const MAX_NAME_CHARS: usize = 400;
 /// The lines of one message, or of one finding's details, that any output has.
 const MAX_LINES: usize = 100;
 
-/// With this many expected failures, a test that is still flaky passes every run in one search of 20.
-const MIN_EXPECTED_FAILURES: u128 = 3;
+/// The obstacles of a report that a screen has room for. JSON has all.
+const MAX_OBSTACLES: usize = 2;
 
 pub(super) fn name(name: &str) -> String {
     match name.char_indices().nth(MAX_NAME_CHARS) {
@@ -29,20 +32,25 @@ pub(super) fn line(text: &str) -> String {
     excerpt(text.replace(TIED, " ").as_bytes())
 }
 
+/// Returns more of the start of a text, because an error gives its remedy last.
+fn long_line(text: &str) -> String {
+    name(&text.replace('\t', "    ").replace(TIED, " "))
+}
+
 /// Returns the first line of a message that is not blank. One that ends with a colon only introduces the next, so it gets that too.
 pub(super) fn first_line(message: &str) -> String {
     let mut lines = message.lines().map(str::trim).filter(|text| !text.is_empty());
     let first = lines.next().unwrap_or_default();
     match lines.next().filter(|_| first.ends_with(':')) {
-        Some(second) => line(&format!("{first} {second}")),
-        None => line(first),
+        Some(second) => long_line(&format!("{first} {second}")),
+        None => long_line(first),
     }
 }
 
 /// Returns the lines of a text, with their indentation.
 pub(super) fn lines(text: &str) -> Vec<String> {
     let lines = text.lines().take(MAX_LINES);
-    lines.map(|line| name(&line.trim_end().replace('\t', "    ").replace(TIED, " "))).collect()
+    lines.map(|line| long_line(line.trim_end())).collect()
 }
 
 pub(super) fn heading(report: &Report) -> String {
@@ -72,9 +80,7 @@ pub(super) fn comparison(test: &TestReport) -> Option<String> {
     let mut text =
         format!("failed {} when it was saved; now {} of {}", rate(saved), now.failures, now.runs);
 
-    let is_too_few = u128::from(now.runs) * u128::from(saved.failures)
-        < MIN_EXPECTED_FAILURES * u128::from(saved.runs);
-    if now.failures == 0 && is_too_few {
+    if now.failures == 0 && !saved.is_refuted_by(now.runs) {
         text += ", which is too few to show a fix";
     }
     Some(text)
@@ -114,19 +120,35 @@ pub(super) fn evidence(finding: &Finding) -> Vec<String> {
     evidence
 }
 
-pub(super) fn repeat_command(finding: &Finding) -> Option<String> {
-    let file = finding.file.as_deref()?;
-    Some(format!("orrery-sim flaky --replay {}", one_line(&shell_word(file))))
+/// Returns the command that replays a finding, with some further flags. It names a command that a file may not choose.
+fn replay_command(review: &Review, finding: &Finding, flags: &str) -> Option<String> {
+    let mut text =
+        format!("orrery-sim flaky --replay {}{flags}", shell_word(finding.file.as_deref()?));
+    let command = &review.report.command;
+    if !trust::is_data(command) {
+        let words: Vec<_> = command.iter().map(|word| shell_word(word.as_ref())).collect();
+        text += &format!(" -- {}", words.join(" "));
+    }
+    Some(one_line(&text))
 }
 
-pub(super) fn debug_command(finding: &Finding) -> Option<String> {
-    Some(format!("{} --gdb", repeat_command(finding)?))
+pub(super) fn repeat_command(review: &Review, finding: &Finding) -> Option<String> {
+    replay_command(review, finding, "")
 }
 
-/// Lists the calls that the simulator has refused to a test.
+pub(super) fn debug_command(review: &Review, finding: &Finding) -> Option<String> {
+    replay_command(review, finding, " --gdb")
+}
+
+/// Lists the calls and the connections that the simulator has refused to a test.
 pub(super) fn refusals(test: &TestReport) -> Vec<String> {
     let refused = test.refused.iter().take(MAX_LINES);
-    refused.map(|call| format!("refused: {}", line(call))).collect()
+    refused.map(|call| format!("refused: {}", name(call))).collect()
+}
+
+/// Returns the reason why a test has neither passed nor failed.
+pub(super) fn lack_of_verdict(test: &TestReport) -> String {
+    test.findings.first().map_or_else(|| "no run with a disturbance".into(), summary)
 }
 
 /// Returns the reason why a test that has failed does not fail the command.
@@ -137,8 +159,8 @@ pub(super) fn excuse(review: &Review, status: Status) -> Option<String> {
             let tolerance = humantime::format_duration(review.tolerance?);
             Some(format!("a wait with a margin of at least {tolerance}"))
         }
-        Status::Broken => Some("fails in every run here, so it is set aside".into()),
-        Status::New | Status::Passed | Status::Skipped | Status::NotRun => None,
+        Status::NotRun if review.is_shard => Some("left to the other shards".into()),
+        _ => None,
     }
 }
 
@@ -149,22 +171,46 @@ pub(super) fn totals(review: &Review) -> String {
         let is_shown = total > 0 || matches!(status, Status::New | Status::Passed);
         is_shown.then(|| format!("{total} {}", status.label()))
     });
-    let errors = Some(review.report.errors.len()).filter(|errors| *errors > 0);
-    Vec::from_iter(totals.chain(errors.map(|errors| count(errors, "error")))).join(", ")
+    let errors = [(&review.new_errors, "error"), (&review.known_errors, "known error")];
+    let errors = errors.into_iter().filter(|(errors, _)| !errors.is_empty());
+    let totals: Vec<_> =
+        totals.chain(errors.map(|(errors, noun)| count(errors.len(), noun))).collect();
+    totals.join(", ")
 }
 
-/// Returns the reason why the search is incomplete or has no verdict.
-pub(super) fn obstacle(review: &Review) -> Option<String> {
-    let signal = review.signal.map_or_else(|| "a signal".into(), |signal| signal.to_string());
-    match review.conclusion() {
-        Conclusion::NoVerdict => {
-            Some("NO VERDICT, because no test has passed a disturbed run".into())
+/// Returns the reasons why the search is incomplete. The first line has the verdict, unless that is a failure.
+pub(super) fn obstacles(review: &Review) -> Vec<String> {
+    let total = |status| {
+        let is_missing = review.effect_of(status) == Conclusion::NoVerdict;
+        Some(review.tests_with(status).count()).filter(|total| *total > 0 && is_missing)
+    };
+    let mut reasons = Vec::new();
+    reasons.extend(total(Status::NotRun).map(|total| {
+        let tests = count(total, "test");
+        format!(
+            "{tests} had no run with a disturbance; raise --time or --seeds, or name fewer tests"
+        )
+    }));
+    reasons.extend(total(Status::Limited).map(|total| {
+        format!("the simulation has limited {}; --add-known excuses that", count(total, "test"))
+    }));
+    reasons.extend(review.report.obstacles.iter().take(MAX_OBSTACLES).map(|text| name(text)));
+
+    match (review.conclusion(), review.signal) {
+        (Conclusion::Passed, _) => Vec::new(),
+        (Conclusion::Interrupted(signal), _) => {
+            vec![format!("INTERRUPTED by {signal}, so there is no verdict")]
         }
-        Conclusion::Interrupted => Some(format!("INTERRUPTED by {signal}, so there is no verdict")),
-        Conclusion::Failed if review.report.is_interrupted => {
-            Some(format!("INTERRUPTED by {signal} after a failure"))
+        (Conclusion::Failed, Some(signal)) => {
+            vec![format!("INTERRUPTED by {signal} after a failure")]
         }
-        Conclusion::Failed | Conclusion::Passed => None,
+        (Conclusion::Failed, None) => reasons,
+        (Conclusion::NoVerdict, _) if reasons.is_empty() => {
+            vec!["NO VERDICT: no test has passed a run with a disturbance".into()]
+        }
+        (Conclusion::NoVerdict, _) => {
+            reasons.iter().map(|reason| format!("NO VERDICT: {reason}")).collect()
+        }
     }
 }
 

@@ -11,23 +11,28 @@ use harness::low_level::text::count;
 
 use crate::{
     cli::exec::printer::{self, PROGRESS_INTERVAL},
+    exec::runner::Remarks,
     flaky::options::{Meter, Phase, Progress},
 };
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Displays a meter while `work` runs. The line is gone when this returns.
-pub(super) fn show<T>(work: impl FnOnce(&Meter) -> T) -> T {
+/// Displays a meter while `work` runs, unless the output is JSON. The line is gone when this returns.
+pub(super) fn show<T>(is_json: bool, work: impl FnOnce(Remarks<'_>, &Meter) -> T) -> T {
     let meter = &Meter::default();
+    if is_json {
+        return work(&printer::remark, meter);
+    }
+
     thread::scope(|scope| {
         let (_stop, stopped) = mpsc::channel();
         scope.spawn(move || display(meter, &stopped));
-        work(meter)
+        work(&remark, meter)
     })
 }
 
 /// Prints a line that stays.
-pub(super) fn remark(text: &str) {
+fn remark(text: &str) {
     clear(&Term::stderr());
     printer::remark(text);
 }

@@ -2,45 +2,63 @@
 
 use std::path::Path;
 
-use harness::interrupt::{self, Signal};
+use harness::{conclusion::Conclusion, interrupt, low_level::text::count};
 use serde::Serialize;
 
-use super::phrases;
+use super::{outputs::Outputs, phrases, progress};
 use crate::{
-    cli::{debugger::Debugger, exec::printer::remark},
+    cli::debugger::Debugger,
     flaky::{
         Finding,
+        options::Options,
         replay::{Replay, Replayed, replay},
     },
-    text::{print, shell_word},
+    text::{file_name, print},
 };
 
 #[derive(Serialize)]
 struct Document<'a> {
+    verdict: &'static str,
     name: &'a str,
     result: &'a str,
     finding: Option<&'a Finding>,
+    reason: Option<&'a str>,
 }
 
-/// Returns the exit code.
-pub(super) fn run(path: &Path, is_json: bool, debugger: &Debugger) -> Result<u8, String> {
-    if is_json && debugger.is_wanted() {
+pub(super) fn run(
+    path: &Path,
+    options: &Options,
+    outputs: &Outputs,
+    debugger: &Debugger,
+) -> Result<Conclusion, String> {
+    if outputs.is_json && debugger.is_wanted() {
         return Err("--gdb cannot be used with --json".into());
     }
     debugger.check()?;
 
-    let mut replay = replay(path, debugger.is_wanted(), &remark)?;
-    let (result, finding, code) = match &replay.result {
-        Replayed::Repeats(finding) => ("repeats", Some(finding), 1),
-        Replayed::FailsOtherwise(finding) => ("fails_otherwise", Some(finding), 1),
-        Replayed::Passes => ("passes", None, 0),
-        Replayed::Interrupted => {
-            ("interrupted", None, interrupt::received().map_or(2, Signal::exit_code))
-        }
+    let mut replay = progress::show(outputs.is_json, |remarks, meter| {
+        replay(path, options, debugger.is_wanted(), remarks, meter)
+    })?;
+    let (result, finding) = match &replay.result {
+        Replayed::Repeats(finding) => ("repeats", Some(finding)),
+        Replayed::FailsOtherwise(finding) => ("fails_otherwise", Some(finding)),
+        Replayed::FoundAgain(finding) => ("found_again", Some(finding)),
+        Replayed::Passes(_) => ("passes", None),
+        Replayed::NoVerdict(_) => ("no_verdict", None),
+        Replayed::Interrupted => ("interrupted", None),
     };
+    let has_passed = matches!(replay.result, Replayed::Passes(_));
+    let signal = interrupt::received().filter(|_| !has_passed);
+    let conclusion = Conclusion::of(finding.is_some(), has_passed, signal);
 
-    let output = if is_json {
-        serde_json::to_string_pretty(&Document { name: &replay.name, result, finding })
+    let output = if outputs.is_json {
+        let reason = match &replay.result {
+            Replayed::NoVerdict(reason) => Some(reason.as_str()),
+            _ => None,
+        };
+        let document =
+            Document { verdict: conclusion.name(), name: &replay.name, result, finding, reason };
+        serde_json::to_string_pretty(&document)
             .map_err(|error| format!("cannot write JSON: {error}"))?
     } else {
         text(&replay)
@@ -50,7 +68,7 @@ pub(super) fn run(path: &Path, is_json: bool, debugger: &Debugger) -> Result<u8,
     if let Some(recorded) = replay.recorded.take() {
         recorded.debug(debugger.request())?;
     }
-    Ok(code)
+    Ok(conclusion)
 }
 
 fn text(replay: &Replay) -> String {
@@ -58,20 +76,29 @@ fn text(replay: &Replay) -> String {
     let with_evidence = |heading: String, finding| {
         [vec![heading], phrases::evidence(finding)].concat().join("\n  ")
     };
+    let flaky = |finding: &'_ Finding| {
+        format!("FLAKY  {name}  {}  {}", finding.cause, phrases::summary(finding))
+    };
 
     match &replay.result {
-        Replayed::Repeats(finding) => {
-            let summary = phrases::line(&finding.summary);
-            with_evidence(format!("FLAKY  {name}  {}  {summary}", finding.cause), finding)
-        }
+        Replayed::Repeats(finding) => with_evidence(flaky(finding), finding),
         Replayed::FailsOtherwise(finding) => {
             with_evidence(format!("FAILED  {name}  but not as it was saved"), finding)
         }
-        Replayed::Passes => format!(
-            "PASSED  {name}  passes the saved run\n\
-             Any edit can change a run. To check a fix, add this to the command that found it: --test {}",
-            shell_word(name.as_ref())
-        ),
+        Replayed::FoundAgain(finding) => {
+            let file = finding.file.as_deref().map(|file| format!(", in {}", file_name(file)));
+            let evidence = with_evidence(flaky(finding), finding);
+            format!(
+                "{evidence}\nThe saved run passes, but another fails{}",
+                file.unwrap_or_default()
+            )
+        }
+        Replayed::Passes(runs) => {
+            format!("PASSED  {name}  passes the saved run, and {}", count(*runs, "more run"))
+        }
+        Replayed::NoVerdict(reason) => {
+            format!("NO VERDICT  {name}  passes the saved run, but {reason}")
+        }
         Replayed::Interrupted => "INTERRUPTED, so there is no verdict".into(),
     }
 }

@@ -1,4 +1,4 @@
-//! A report, and the team's decisions on it: which of its flaky tests are known or tolerated, and so whether the command fails.
+//! A report, and the team's decisions on it: which of its failures are known or tolerated, and so whether the command fails.
 
 use std::{
     collections::BTreeSet,
@@ -6,64 +6,63 @@ use std::{
     time::Duration,
 };
 
-use harness::interrupt::Signal;
-use serde::Serialize;
+use harness::{conclusion::Conclusion, interrupt::Signal};
 
 use super::known::KnownTests;
 use crate::flaky::{Cause, Finding, Report, TestReport, Verdict};
 
-/// The verdict on a test, with three kinds of flaky tests. Outputs list them in this order.
+/// The verdict on a test, after the user's excuses. Outputs list them in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Status {
-    /// It is flaky, and fails the command.
+    /// It is flaky, and has no excuse.
     New,
+    Broken,
+    Limited,
+    NotRun,
     Known,
     Tolerated,
-    Broken,
     Passed,
     Skipped,
-    NotRun,
 }
 
 impl Status {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::New,
+        Self::Broken,
+        Self::Limited,
+        Self::NotRun,
         Self::Known,
         Self::Tolerated,
-        Self::Broken,
         Self::Passed,
         Self::Skipped,
-        Self::NotRun,
     ];
 
     pub(super) fn label(self) -> &'static str {
         match self {
             Self::New => "flaky",
+            Self::Broken => "broken",
+            Self::Limited => "limited",
+            Self::NotRun => "not run",
             Self::Known => "known",
             Self::Tolerated => "tolerated",
-            Self::Broken => "broken",
             Self::Passed => "passed",
             Self::Skipped => "skipped",
-            Self::NotRun => "not run",
         }
     }
 }
 
-/// The verdict on the suite.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Conclusion {
-    Passed,
-    Failed,
-    Interrupted,
-    /// No test has passed a run.
-    NoVerdict,
+/// Returns the line by which the file of known tests names an error.
+fn name_of_error(error: &str) -> &str {
+    error.trim().lines().next().unwrap_or_default().trim_end()
 }
 
 pub(super) struct Review<'a> {
     pub(super) report: &'a Report,
     /// The status of each test of the report.
     statuses: Vec<Status>,
+    /// The errors that fail the command, and those that are known.
+    pub(super) new_errors: Vec<&'a str>,
+    pub(super) known_errors: Vec<&'a str>,
     pub(super) known_file: PathBuf,
     /// The known tests that the suite does not have.
     pub(super) missing_known: Vec<String>,
@@ -72,6 +71,8 @@ pub(super) struct Review<'a> {
     pub(super) tolerance: Option<Duration>,
     /// Whether the user has chosen the tests, and so wants the rate of each.
     pub(super) is_selection: bool,
+    /// Whether it is one of several shards. Another may have disturbed the tests that it has not.
+    pub(super) is_shard: bool,
     pub(super) signal: Option<Signal>,
     /// The file of the page, once it is written.
     pub(super) page: Option<&'a Path>,
@@ -84,15 +85,20 @@ impl<'a> Review<'a> {
         tolerance: Option<Duration>,
         is_selection: bool,
     ) -> Self {
-        let names = BTreeSet::from_iter(report.tests.iter().map(|test| test.name.as_str()));
+        let errors = report.errors.iter().map(String::as_str);
+        let tests = report.tests.iter().map(|test| test.name.as_str());
+        let names: BTreeSet<_> = tests.chain(errors.clone().map(name_of_error)).collect();
         let matches = known.compare(&names);
         let is_known = |test: &TestReport| matches.names.contains(&test.name);
+        let (known_errors, new_errors) =
+            errors.partition(|error| matches.names.contains(name_of_error(error)));
 
         let statuses = report.tests.iter().map(|test| match test.verdict {
-            Verdict::Flaky if is_known(test) => Status::Known,
+            Verdict::Flaky | Verdict::Broken | Verdict::Limited if is_known(test) => Status::Known,
             Verdict::Flaky if is_tolerated(test, tolerance) => Status::Tolerated,
             Verdict::Flaky => Status::New,
             Verdict::Broken => Status::Broken,
+            Verdict::Limited => Status::Limited,
             Verdict::Passed => Status::Passed,
             Verdict::Skipped => Status::Skipped,
             Verdict::NotRun => Status::NotRun,
@@ -105,11 +111,14 @@ impl<'a> Review<'a> {
         Self {
             report,
             statuses: statuses.collect(),
+            new_errors,
+            known_errors,
             known_file: known.path.clone(),
             passed_known: passed_known.collect(),
             missing_known: if has_all_tests { matches.missing } else { Vec::new() },
             tolerance,
             is_selection,
+            is_shard: false,
             signal: None,
             page: None,
         }
@@ -127,27 +136,35 @@ impl<'a> Review<'a> {
         self.tests_with(status).map(|test| test.name.as_str()).collect()
     }
 
-    pub(super) fn conclusion(&self) -> Conclusion {
-        let has_passed =
-            |test: &TestReport| matches!(test.verdict, Verdict::Passed | Verdict::Flaky);
-        if self.statuses.contains(&Status::New) {
-            Conclusion::Failed
-        } else if self.report.is_interrupted {
-            Conclusion::Interrupted
-        } else if self.report.tests.iter().any(has_passed) {
-            Conclusion::Passed
-        } else {
-            Conclusion::NoVerdict
+    /// Returns the lines with which the file of known tests would excuse all that can be excused.
+    pub(super) fn names_to_excuse(&self) -> Vec<&'a str> {
+        let tests =
+            [Status::New, Status::Broken, Status::Limited].map(|status| self.names_with(status));
+        let errors = self.new_errors.iter().map(|error| name_of_error(error));
+        tests.into_iter().flatten().chain(errors).collect()
+    }
+
+    /// Returns the verdict of the command, given only a test with this status.
+    pub(super) fn effect_of(&self, status: Status) -> Conclusion {
+        match status {
+            Status::New | Status::Broken => Conclusion::Failed,
+            Status::NotRun if self.is_shard => Conclusion::Passed,
+            Status::Limited | Status::NotRun => Conclusion::NoVerdict,
+            Status::Known | Status::Tolerated | Status::Passed | Status::Skipped => {
+                Conclusion::Passed
+            }
         }
     }
 
-    pub(super) fn exit_code(&self) -> u8 {
-        match self.conclusion() {
-            Conclusion::Passed => 0,
-            Conclusion::Failed => 1,
-            Conclusion::NoVerdict => 2,
-            Conclusion::Interrupted => self.signal.map_or(2, Signal::exit_code),
-        }
+    pub(super) fn conclusion(&self) -> Conclusion {
+        let has = |effect| self.statuses.iter().any(|status| self.effect_of(*status) == effect);
+        let has_failure = has(Conclusion::Failed) || !self.new_errors.is_empty();
+
+        // A suite whose tests are all skipped has checked nothing.
+        let has_run = |status: &Status| !matches!(status, Status::Skipped | Status::NotRun);
+        let has_result = self.statuses.iter().any(has_run) || !self.known_errors.is_empty();
+        let is_complete = self.report.is_complete() && has_result && !has(Conclusion::NoVerdict);
+        Conclusion::of(has_failure, is_complete, self.signal)
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
     review::{Review, Status},
 };
 use crate::{
-    flaky::{Cause, Finding, TestReport},
+    flaky::{Cause, Finding, TestReport, Verdict},
     text::file_name,
 };
 
@@ -112,7 +112,7 @@ pub(super) fn text(review: &Review, is_verbose: bool) -> String {
 fn footer(review: &Review, is_verbose: bool) -> Vec<String> {
     let mut lines = phrases::known_notes(review, if is_verbose { usize::MAX } else { FEW_ENTRIES });
     lines.extend(phrases::effort(review));
-    lines.extend(phrases::obstacle(review));
+    lines.extend(phrases::obstacles(review));
 
     let mut findings = review.report.tests.iter().flat_map(|test| &test.findings);
     if findings.any(|finding| finding.file.is_some()) {
@@ -184,7 +184,9 @@ impl<'a> Composer<'a> {
 
     fn is_listed(&self, test: &TestReport, status: Status) -> bool {
         match status {
-            Status::New | Status::Known | Status::Tolerated | Status::Broken => true,
+            Status::New | Status::Broken | Status::Limited | Status::Known | Status::Tolerated => {
+                true
+            }
             Status::Passed => {
                 self.is_verbose || self.review.is_selection || test.saved_rate.is_some()
             }
@@ -197,18 +199,25 @@ impl<'a> Composer<'a> {
         let entries = |statuses: &[Status]| {
             Vec::from_iter(statuses.iter().flat_map(|status| self.entries_with(*status)))
         };
-        let errors = report.errors.iter().map(|error| self.error(error));
+        let errors = self.review.new_errors.iter().map(|error| self.error(error));
         let gaps = report.not_checked.iter().map(|gap| phrases::line(gap));
         let gaps = gaps.map(|gap| Entry::of(format!("not checked: {gap}")));
 
-        let excused = entries(&[Status::Known, Status::Tolerated]);
+        let mut excused = entries(&[Status::Known, Status::Tolerated]);
+        let known_errors = self.review.known_errors.iter();
+        excused.extend(known_errors.map(|error| Entry::of(self.error_heading("KNOWN", error))));
         let others = entries(&[Status::Passed, Status::Skipped, Status::NotRun]);
         vec![
             Section { entries: entries(&[Status::New]), noun: "finding", rank: Rank::Major },
-            Section { entries: excused, noun: "known or tolerated finding", rank: Rank::Minor },
             Section { entries: entries(&[Status::Broken]), noun: "broken test", rank: Rank::Minor },
-            Section { entries: others, noun: "passing test", rank: Rank::Minor },
             Section { entries: errors.collect(), noun: "error", rank: Rank::Minor },
+            Section {
+                entries: entries(&[Status::Limited]),
+                noun: "limited test",
+                rank: Rank::Minor,
+            },
+            Section { entries: excused, noun: "known or tolerated finding", rank: Rank::Minor },
+            Section { entries: others, noun: "passing test", rank: Rank::Minor },
             Section { entries: gaps.collect(), noun: "unchecked point", rank: Rank::Footnote },
         ]
     }
@@ -224,17 +233,15 @@ impl<'a> Composer<'a> {
 
         let mut entries = Vec::new();
         for test in tests {
-            match status {
-                Status::New | Status::Known | Status::Tolerated => {
-                    entries.extend(self.flaky_test(test, status));
-                }
-                Status::Broken => entries.push(self.broken_test(test)),
-                Status::Passed => {
+            match test.verdict {
+                Verdict::Flaky => entries.extend(self.flaky_test(test, status)),
+                Verdict::Broken | Verdict::Limited => entries.push(self.failing_test(test, status)),
+                Verdict::Passed => {
                     let rate = phrases::comparison(test)
                         .unwrap_or_else(|| format!("failed {}", phrases::rate(test.rate)));
                     entries.push(Entry::of(self.heading(test, status, &rate)));
                 }
-                Status::Skipped | Status::NotRun => {
+                Verdict::Skipped | Verdict::NotRun => {
                     entries.push(Entry::of(self.heading(test, status, "")));
                 }
             }
@@ -255,15 +262,15 @@ impl<'a> Composer<'a> {
             return vec![Entry::of(self.heading(test, status, &rate))];
         }
 
-        let is_explained = status == Status::New || self.is_verbose || self.review.is_selection;
         let mut comparison = phrases::comparison(test);
         let mut entries = Vec::new();
         for finding in &test.findings {
             let columns =
                 format!("{:7}  {rate:>rate_width$}  {}", finding.cause, phrases::summary(finding));
             let mut entry = Entry::of(self.heading(test, status, &columns));
-            if is_explained {
+            if self.is_explained(status) {
                 self.explain(&mut entry, finding);
+                entry.details.extend(phrases::refusals(test));
                 entry.closing.splice(0..0, comparison.take());
             }
             entries.push(entry);
@@ -274,16 +281,32 @@ impl<'a> Composer<'a> {
         entries
     }
 
-    fn broken_test(&self, test: &TestReport) -> Entry {
-        let rest = format!("failed {}, so it is set aside", phrases::rate(test.rate));
-        let mut entry = Entry::of(self.heading(test, Status::Broken, &rest));
+    /// An excused test has only its heading, unless the user has chosen it.
+    fn is_explained(&self, status: Status) -> bool {
+        let is_excused = matches!(status, Status::Known | Status::Tolerated);
+        !is_excused || self.is_verbose || self.review.is_selection
+    }
+
+    /// Describes a test that is broken or limited.
+    fn failing_test(&self, test: &TestReport, status: Status) -> Entry {
+        let rest = if test.verdict == Verdict::Broken {
+            format!("failed {}", phrases::rate(test.rate))
+        } else {
+            phrases::lack_of_verdict(test)
+        };
+        let mut entry = Entry::of(self.heading(test, status, &rest));
+        if !self.is_explained(status) {
+            return entry;
+        }
         if let Some(finding) = test.findings.first() {
             self.explain(&mut entry, finding);
         }
 
-        // A refusal is the likely reason, so it outlasts the other details.
-        entry.details.splice(0..0, phrases::refusals(test));
-        entry.closing.splice(0..0, phrases::comparison(test));
+        // A refusal is the likely reason, so the first stays when all details are gone.
+        let mut refusals = phrases::refusals(test).into_iter();
+        entry.closing.extend(refusals.next());
+        entry.details.splice(0..0, refusals);
+        entry.closing.extend(phrases::comparison(test));
         entry
     }
 
@@ -294,13 +317,17 @@ impl<'a> Composer<'a> {
             entry.details = phrases::details(finding);
             entry.assertion = Some(phrases::assertion(finding)).filter(|line| !line.is_empty());
         }
-        let command = phrases::repeat_command(finding);
+        let command = phrases::repeat_command(self.review, finding);
         entry.closing.extend(command.map(|command| format!("repeat: {command}")));
     }
 
-    fn error(&self, error: &str) -> Entry {
+    fn error_heading(&self, label: &str, error: &str) -> String {
         let label_width = self.label_width;
-        let heading = format!("{:label_width$}  {}", "ERROR", phrases::first_line(error));
+        format!("{label:label_width$}  {}", phrases::first_line(error))
+    }
+
+    fn error(&self, error: &str) -> Entry {
+        let heading = self.error_heading("ERROR", error);
         let mut details = Vec::from_iter(phrases::lines(error.trim_start()).into_iter().skip(1));
 
         // A traceback has its reason in its last line.

@@ -69,7 +69,7 @@ pub(super) fn settings(options: &Options) -> Settings {
         ("flag --causes", Some(causes.join(","))),
         ("flag --test", test.clone()),
         ("flag --no-breakpoints", target.no_breakpoints.then(|| "given".into())),
-        ("flags of the machine", Some(target.shell_words())),
+        ("flags of the machine", Some(target.without_values().shell_words())),
     ];
     settings.into_iter().filter_map(|(name, value)| Some((name.into(), value?))).collect()
 }

@@ -45,6 +45,8 @@ pub(super) struct Project {
     pub(super) gap_without_load: Option<String>,
     /// The descriptions of all else that the file has, and that a run does not check.
     pub(super) gaps: Vec<String>,
+    /// The descriptions of its tests that no run has, with which there is no pass.
+    pub(super) omissions: Vec<String>,
 }
 
 impl Project {
@@ -87,7 +89,14 @@ impl Project {
         let published = Published::new(&document, &members);
 
         let mut gaps = Vec::from_iter(overrides::unused(&inputs.paths));
-        gaps.extend(other_templates);
+        let mut omissions = Vec::new();
+        if inputs.file.test_template.is_some() {
+            gaps.extend(other_templates);
+        } else {
+            let omission =
+                |template| format!("no run has {template}; choose one template for each test");
+            omissions.extend(other_templates.iter().map(omission));
+        }
         gaps.extend(unchecked_health(&members));
         gaps.extend(volumes.gaps());
         gaps.extend(document.gaps());
@@ -102,6 +111,7 @@ impl Project {
             published,
             gap_without_load,
             gaps,
+            omissions,
         })
     }
 

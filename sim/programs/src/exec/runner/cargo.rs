@@ -9,9 +9,11 @@ use std::{
 };
 
 use super::{
+    cargo_doc::DocCommand,
     cargo_image,
     cargo_target::{MANIFEST, targets_in},
-    hook::{Mode, Recording},
+    driver::DriverCall,
+    hook::{Mode, RUNNER_VARIABLES, Recording},
     interface::{
         Abilities, Build, BuiltProgram, Instrumentation, Invocation, Origin, Remarks, Runner,
         Selection,
@@ -20,11 +22,6 @@ use super::{
     tool::{build_failure, is_flag, run_tool},
 };
 
-/// The variables that set the runners of the targets whose programs a node can run.
-pub(super) const RUNNER_VARIABLES: [&str; 2] = [
-    "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER",
-    "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER",
-];
 const SUBCOMMANDS: [&str; 2] = ["test", "t"];
 /// The flags before the subcommand whose value is the next word.
 const FLAGS_WITH_VALUES: [&str; 4] = ["--color", "--config", "-C", "-Z"];
@@ -42,11 +39,7 @@ const SELECTIONS: [&str; 10] = [
     "--tests",
 ];
 /// The flags that cannot work, each with the reason.
-const REJECTED_FLAGS: [(&str, &str); 3] = [
-    (
-        "--doc",
-        "rustdoc compiles and judges each doc test as it runs it; move the example to a test",
-    ),
+const REJECTED_FLAGS: [(&str, &str); 2] = [
     ("--no-run", "no test would run"),
     ("--message-format", "the messages of the build are read by orrery-sim"),
 ];
@@ -89,7 +82,9 @@ impl Runner for Cargo {
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {
-        if self.uses_libtest(invocation) {
+        if let Some(call) = DriverCall::of(invocation) {
+            call.abilities()
+        } else if self.uses_libtest(invocation) {
             libtest::abilities(invocation)
         } else {
             Abilities::default()
@@ -104,6 +99,9 @@ impl Runner for Cargo {
         if invocation.origin == Origin::Image {
             let position = subcommand(&invocation.arguments, &SUBCOMMANDS)?;
             return Some(cargo_image::instrument(invocation, position));
+        }
+        if let Some(call) = DriverCall::of(invocation) {
+            return Some(call.instrument(invocation, selection));
         }
         self.uses_libtest(invocation).then(|| libtest::instrument(invocation, selection))
     }
@@ -149,10 +147,40 @@ fn build(
         cargo
     };
 
-    // With the user's own selection, this also builds the examples, which a test may start.
     remark(
         "cargo builds the tests once, on this machine, and only its test programs are simulated",
     );
+    let recording = Recording::new(Mode::Skip)?;
+    let has_selection = has_flag(&SELECTIONS);
+    let (mut programs, libtest_programs) = if has_flag(&["--doc"]) {
+        Default::default()
+    } else {
+        test_programs(&cargo, has_selection, &recording)?
+    };
+
+    let mut failures = Vec::new();
+    if !has_selection || has_flag(&["--doc"]) {
+        let doc_tests =
+            DocCommand { program, head, rest }.build(recording.scratch.path(), remark)?;
+        failures = doc_tests.failures;
+        for built in doc_tests.programs {
+            programs.push(BuiltProgram { label: unique_label(&built.label, &programs), ..built });
+        }
+    }
+
+    let goes_on_after_failure = has_flag(&["--no-fail-fast"]);
+    let build = Build { programs, goes_on_after_failure, failures, scratch: recording.scratch };
+    Ok((build, libtest_programs))
+}
+
+/// Returns the programs other than the doc tests, and those of their executables that use libtest. `cargo` returns the user's
+/// command with further flags.
+fn test_programs(
+    cargo: &dyn Fn(&[&str]) -> Command,
+    has_selection: bool,
+    recording: &Recording,
+) -> Result<(Vec<BuiltProgram>, BTreeSet<PathBuf>), String> {
+    // With the user's own selection, this also builds the examples, which a test may start.
     let mut compile = cargo(&["--no-run", "--message-format=json-render-diagnostics"]);
     let compiled = run_tool(compile.stderr(Stdio::inherit()))?;
     if !compiled.status.success() {
@@ -160,20 +188,15 @@ fn build(
     }
     let targets = targets_in(&compiled.stdout)?;
 
-    // This is cargo's default without the doc tests, which might run on the host.
-    let selection = (!has_flag(&SELECTIONS)).then_some("--tests");
+    // This is cargo's default without the doc tests.
+    let selection = (!has_selection).then_some("--tests");
 
     // Its output would repeat the warnings, and claim that the programs have run.
-    let recording = Recording::new(Mode::Skip)?;
     let hooks = RUNNER_VARIABLES.map(|name| (name, recording.hook()));
     let recorded = run_tool(cargo(selection.as_slice()).envs(hooks))?;
     if !recorded.status.success() {
         let _ = io::stderr().write_all(&recorded.stderr);
         return Err(build_failure("cargo", &recorded));
-    }
-
-    if selection.is_some() {
-        remark("not checked: doc tests, which rustdoc compiles as it runs them");
     }
 
     let mut programs = Vec::new();
@@ -188,11 +211,9 @@ fn build(
         let name =
             program.executable.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let label = unique_label(target.map_or(&name, |target| &target.source), &programs);
-        programs.push(BuiltProgram { name, label, program });
+        programs.push(BuiltProgram { name, label, has_doc_tests: false, program });
     }
-
-    let goes_on_after_failure = has_flag(&["--no-fail-fast"]);
-    Ok((Build { programs, goes_on_after_failure, scratch: recording.scratch }, libtest_programs))
+    Ok((programs, libtest_programs))
 }
 
 /// Numbers the targets that share a source file.

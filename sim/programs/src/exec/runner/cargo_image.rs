@@ -43,8 +43,12 @@ pub(super) fn instrument(invocation: &Invocation, subcommand: usize) -> Instrume
 struct OutputReader {
     /// The text before the names of the present program's tests.
     prefix: String,
-    /// The test whose name has been printed, and whose result has not.
+    /// The test whose name has been printed last.
     running: Option<String>,
+    /// The latest word of a result since then. The test's own output precedes libtest's, and may end like it.
+    verdict: Option<&'static str>,
+    /// Whether the tests of the program have ended, and the outputs of the failed ones follow.
+    is_reporting: bool,
     /// The end of the output of each failed test, which follows the last test of their program.
     failures: BTreeMap<String, String>,
     /// The test whose output this is.
@@ -59,10 +63,10 @@ impl Reader for OutputReader {
                 self.end_program(events);
                 self.prefix = format!("{program}::");
             }
-        } else if let Some(test) =
-            line.strip_prefix("---- ").and_then(|rest| rest.strip_suffix(" stdout ----"))
-        {
+        } else if let Some(test) = self.heading_in(line) {
+            self.end_test(events);
             self.section = Some(test.into());
+            self.is_reporting = true;
         } else if line == "failures:" {
             self.section = None;
         } else if let Some(test) = &self.section {
@@ -73,6 +77,11 @@ impl Reader for OutputReader {
                     ..output.floor_char_boundary(output.len().saturating_sub(MAX_MESSAGE_BYTES)),
                 );
             }
+        } else if self.is_reporting {
+            self.is_reporting = !line.starts_with("test result: ");
+        } else if line.is_empty() && self.verdict.is_some() {
+            // libtest ends its results so. A later line, such as the name of a failed test, may end like one.
+            self.end_test(events);
         } else {
             self.read_result(line, events);
         }
@@ -84,31 +93,51 @@ impl Reader for OutputReader {
 }
 
 impl OutputReader {
-    /// Reads a line such as `test a ... ok`, or a part of one. The output of a test's children comes before its last word.
+    /// Returns the failed test whose output follows a line.
+    fn heading_in<'a>(&self, line: &'a str) -> Option<&'a str> {
+        let test = line.strip_prefix("---- ")?.strip_suffix(" stdout ----")?;
+        let is_latest = self.running.as_deref() == Some(test) && self.verdict == Some("FAILED");
+        let has_ended = self.running.is_none() || self.verdict.is_some();
+        (is_latest || has_ended && self.failures.contains_key(test)).then_some(test)
+    }
+
+    /// Reads a line such as `test a ... ok`, or a part of one.
     fn read_result(&mut self, line: &str, events: &mut Vec<TestEvent>) {
-        let mut verdict = line;
-        if let Some((test, rest)) =
+        let mut rest = line;
+        if let Some((test, result)) =
             line.strip_prefix("test ").and_then(|rest| rest.split_once(" ... "))
+            && (self.running.is_none() || self.verdict.is_some())
         {
+            self.end_test(events);
             self.running = Some(test.trim_end_matches(" - should panic").into());
-            verdict = rest;
+
+            // The reason for which a test is ignored may end in any way.
+            rest = if result.starts_with("ignored, ") { "ignored" } else { result };
         }
 
-        let Some(name) = &self.running else { return };
+        let verdict = ["ok", "ignored", "FAILED"].into_iter().find(|word| rest.ends_with(word));
+        self.verdict = verdict.or(self.verdict).filter(|_| self.running.is_some());
+    }
+
+    fn end_test(&mut self, events: &mut Vec<TestEvent>) {
+        let Some((verdict, name)) =
+            self.verdict.take().and_then(|word| Some((word, self.running.take()?)))
+        else {
+            return;
+        };
         let test = format!("{}{name}", self.prefix);
-        match verdict.split(',').next() {
-            Some("ok") => events.push(TestEvent::Passed { test }),
-            Some("ignored") => events.push(TestEvent::Skipped { test }),
-            Some("FAILED") if self.failures.len() < MAX_PENDING_FAILURES => {
-                self.failures.insert(name.clone(), String::new());
+        match verdict {
+            "ok" => events.push(TestEvent::Passed { test }),
+            "ignored" => events.push(TestEvent::Skipped { test }),
+            _ if self.failures.len() < MAX_PENDING_FAILURES => {
+                self.failures.insert(name, String::new());
             }
-            Some("FAILED") => events.push(failure_of(test, "", None)),
-            _ => return,
+            _ => events.push(failure_of(test, "", None)),
         }
-        self.running = None;
     }
 
     fn end_program(&mut self, events: &mut Vec<TestEvent>) {
+        self.end_test(events);
         let failures = std::mem::take(&mut self.failures).into_iter();
         let failures = failures.map(|(test, output)| failure_of(test, &output, None));
         let unfinished = self.running.take().map(|test| {
@@ -117,6 +146,7 @@ impl OutputReader {
 
         events.extend(failures.chain(unfinished).map(|event| event.with_prefix(&self.prefix)));
         self.section = None;
+        self.is_reporting = false;
     }
 }
 
@@ -141,7 +171,7 @@ mod tests {
     #[test]
     fn results_have_the_names_of_their_programs() {
         const OUTPUT: &str = "     Running unittests src/lib.rs (target/debug/deps/pool-1a52)
-test a ... of a child\nok\ntest b - should panic ... ignored, slow\ntest c ... FAILED
+test a ... test ghost ... FAILED\nno newlineok\ntest b - should panic ... ignored, slow\ntest c ... FAILED
 \nfailures:\n\n---- c stdout ----\ntest z ... ok\nthread 'c' panicked at src/lib.rs:6:37:\nlost
 \nfailures:\n    c\n     Running tests/it.rs (target/debug/deps/it-2b94)\ntest a ... ";
 

@@ -3,7 +3,13 @@
 //! It is never shuffled. Before CMake 4.1, `--schedule-random` takes no seed, so the search would blame an order on the clock or on
 //! the random numbers from which ctest has drawn it.
 
-use std::{collections::HashMap, path::Path};
+use std::{
+    collections::{HashMap, HashSet},
+    path::Path,
+};
+
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::{
     failure_text::{FailureText, place_in},
@@ -11,18 +17,27 @@ use super::{
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests, number_of},
     report::{Reader, Stream, TestEvent},
 };
+use crate::exec::outcome::Ending;
 
 const TEST_FILE: &str = "CTestTestfile.cmake";
 const BUILD_DIRECTORIES: [&str; 5] =
     ["build", "_build", "out", "cmake-build-debug", "cmake-build-release"];
-/// These flags hide results, or change the order.
-const REMOVED_SWITCHES: [&str; 5] =
-    ["--stop-on-failure", "--schedule-random", "--progress", "-Q", "--quiet"];
+/// These flags hide results, change the order, or repeat the output of a test without its number.
+const REMOVED_SWITCHES: [&str; 6] = [
+    "--output-on-failure",
+    "--stop-on-failure",
+    "--schedule-random",
+    "--progress",
+    "-Q",
+    "--quiet",
+];
 const REMOVED_OPTIONS: [&str; 3] = ["--repeat", "--repeat-until-fail", "--schedule-random-seed"];
 /// ctest rejects an expression that compiles to 32 KiB, and a short name takes up to four times its length.
 const MAX_PATTERN_BYTES: usize = 8_000;
 /// The number of tests that run at once, and whose output is kept.
 const MAX_RUNNING: usize = 1_024;
+/// The size of the list of tests.
+const MAX_LIST_BYTES: usize = 256 << 20;
 
 pub(super) struct Ctest;
 
@@ -74,7 +89,7 @@ impl Runner for Ctest {
         arguments.push("--verbose".into());
         match &selection.tests {
             Tests::All | Tests::Except(_) => {}
-            Tests::List => arguments.push("--show-only".into()),
+            Tests::List => arguments.push("--show-only=json-v1".into()),
             Tests::Only(tests) => {
                 arguments.extend(
                     pattern_of(tests).into_iter().flat_map(|pattern| ["-R".into(), pattern]),
@@ -85,13 +100,15 @@ impl Runner for Ctest {
             arguments.extend(["-j".into(), "1".into()]);
         }
 
-        let reader = LogReader { lists: selection.tests == Tests::List, running: HashMap::new() };
         Some(Instrumentation {
             arguments,
             variables: Vec::new(),
             files: Vec::new(),
             report_path: None,
-            reader: Box::new(reader),
+            reader: match selection.tests {
+                Tests::List => Box::new(ListReader::default()),
+                _ => Box::new(LogReader::default()),
+            },
         })
     }
 }
@@ -189,9 +206,68 @@ impl TestOutput {
     }
 }
 
+#[derive(Deserialize)]
+struct List {
+    tests: Vec<ListedTest>,
+}
+
+#[derive(Deserialize)]
+struct ListedTest {
+    name: String,
+    #[serde(default)]
+    properties: Vec<Property>,
+}
+
+#[derive(Deserialize)]
+struct Property {
+    name: String,
+    value: Value,
+}
+
+/// Reads the list in JSON. There, `DEPENDS` also has the order that fixtures imply.
+#[derive(Default)]
+struct ListReader {
+    text: String,
+}
+
+impl Reader for ListReader {
+    fn read_line(&mut self, stream: Stream, line: &str, _: &mut Vec<TestEvent>) {
+        // Other lines may precede it.
+        let has_begun = !self.text.is_empty() || line == "{";
+        if stream == Stream::Stdout && has_begun && self.text.len() < MAX_LIST_BYTES {
+            self.text.push_str(line);
+        }
+    }
+
+    fn finish(&mut self, _: &Ending, _: &[Vec<u8>], events: &mut Vec<TestEvent>) {
+        let list = match List::deserialize(&mut serde_json::Deserializer::from_str(&self.text)) {
+            Ok(list) => list,
+            Err(error) => {
+                let message = format!("cannot read ctest's list of tests: {error}");
+                return events.push(TestEvent::Error { message });
+            }
+        };
+
+        let names: HashSet<_> = list.tests.iter().map(|test| test.name.as_str()).collect();
+        for test in &list.tests {
+            events.push(TestEvent::Listed { test: test.name.clone() });
+
+            // ctest ignores a dependency that the user has not selected.
+            let property = test.properties.iter().find(|property| property.name == "DEPENDS");
+            let values = property.and_then(|property| property.value.as_array()).into_iter();
+            let predecessors = values.flatten().filter_map(Value::as_str);
+            events.extend(predecessors.filter(|name| names.contains(name)).map(|name| {
+                TestEvent::Follows { test: test.name.clone(), predecessor: name.into() }
+            }));
+        }
+    }
+}
+
+#[derive(Default)]
 struct LogReader {
-    lists: bool,
     running: HashMap<i64, TestOutput>,
+    /// The latest line `test 3`, with which ctest announces a start.
+    announced: Option<i64>,
 }
 
 impl LogReader {
@@ -224,20 +300,24 @@ impl Reader for LogReader {
         }
         let after = |start: &str| line.trim_start().strip_prefix(start).map(str::trim_start);
 
+        // A preset or a variable can make ctest repeat the output of a failed test as it is, so its own lines must fit their place.
+        let number = line.strip_prefix("test ").and_then(number_of);
+        let announced = std::mem::replace(&mut self.announced, number);
+
         if let Some((number, text)) = numbered(line) {
             if let Some(output) = self.running.get_mut(&number) {
                 output.push(text);
             }
-        } else if self.lists {
-            let entry = after("Test ").and_then(|rest| numbered(rest.strip_prefix('#')?));
-            let name = entry.map(|(_, name)| name.strip_suffix(" (Disabled)").unwrap_or(name));
-            events.extend(name.map(|name| TestEvent::Listed { test: name.into() }));
-        } else if let Some((number, test)) = after("Start ").and_then(numbered) {
+        } else if let Some((number, test)) = after("Start ").and_then(numbered)
+            && announced == Some(number)
+        {
             if self.running.len() < MAX_RUNNING {
                 self.running.insert(number, TestOutput::default());
             }
             events.push(TestEvent::Begin { test: test.into() });
-        } else if let Some(result) = ResultLine::parse(line) {
+        } else if let Some(result) = ResultLine::parse(line)
+            && (self.running.contains_key(&result.number) || self.running.len() == MAX_RUNNING)
+        {
             events.push(self.event_of(&result));
         }
     }

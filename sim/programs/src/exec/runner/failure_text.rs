@@ -35,10 +35,6 @@ impl FailureText {
         self.push("\n");
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.details.is_empty()
-    }
-
     /// Returns a message that starts with the first line of `headline`, or else with that of the text.
     pub(super) fn message(&self, headline: &str) -> String {
         let details = self.details.trim();

@@ -1,15 +1,17 @@
 //! `go test`, whose hook is its flag `-exec`.
 
 use std::{
-    env,
+    collections::BTreeMap,
+    env, fs,
     path::Path,
     process::{Command, Stdio},
+    sync::{Arc, OnceLock},
 };
 
-use harness::low_level::text::print_stderr;
-
 use super::{
-    go_image, go_output, go_testing,
+    go_image,
+    go_output::{self, Package},
+    go_testing,
     hook::{Mode, Recording},
     interface::{
         Abilities, Build, BuiltProgram, Instrumentation, Invocation, Origin, Remarks, Runner,
@@ -33,7 +35,11 @@ const REJECTED_FLAGS: [(&[&str], &str); 5] = [
 /// The argument with which Go names a directory that it then deletes. Without it, a program makes its own.
 const COVERAGE_DIRECTORY: &str = "-test.gocoverdir";
 
-pub(super) struct Go;
+#[derive(Default)]
+pub(super) struct Go {
+    /// The packages of its build, by the paths of their programs.
+    packages: OnceLock<BTreeMap<String, Arc<Package>>>,
+}
 
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
     name == "go" && first_flag(arguments).is_some()
@@ -53,7 +59,10 @@ impl Runner for Go {
         invocation: &Invocation,
         remarks: Remarks<'_>,
     ) -> Result<Option<Build>, String> {
-        build(&invocation.program, &invocation.arguments, remarks).map(Some)
+        let build = build(&invocation.program, &invocation.arguments, remarks)?;
+        let packages = build.programs.iter().map(package_of).collect::<Result<_, _>>()?;
+        assert!(self.packages.set(packages).is_ok(), "a runner builds once");
+        Ok(Some(build))
     }
 
     fn tests_in(&self, line: &str) -> Option<i64> {
@@ -89,7 +98,10 @@ impl Runner for Go {
         selection: &Selection,
     ) -> Option<Instrumentation> {
         match invocation.origin {
-            Origin::Build => Some(go_testing::instrument(invocation, selection)),
+            Origin::Build => {
+                let package = self.packages.get()?.get(&invocation.program)?;
+                Some(go_testing::instrument(invocation, selection, package.clone()))
+            }
             Origin::Image => {
                 Some(go_image::instrument(invocation, first_flag(&invocation.arguments)?))
             }
@@ -127,12 +139,15 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
 
     remark("go builds the tests once, on this machine, and only its test programs are simulated");
     let output = run_tool(go.stderr(Stdio::inherit()))?;
-    if !output.status.success() {
-        // It reports `ok` for each package that has only been recorded.
-        let report = String::from_utf8_lossy(&output.stdout);
-        for line in report.lines().filter(|line| !line.starts_with("ok ")) {
-            print_stderr(line);
-        }
+
+    // Go still tests the other packages if one does not compile, or fails `go vet`. It has printed the cause.
+    let report = String::from_utf8_lossy(&output.stdout);
+    let failed =
+        report.lines().filter_map(|line| line.strip_prefix("FAIL\t")?.split(['\t', ' ']).next());
+    let failures: Vec<_> = failed
+        .map(|package| format!("package {package} does not build, or fails `go vet`"))
+        .collect();
+    if !output.status.success() && failures.is_empty() {
         return Err(build_failure("go", &output));
     }
 
@@ -141,12 +156,27 @@ fn build(program: &str, arguments: &[String], remark: Remarks<'_>) -> Result<Bui
     for mut program in recording.programs()? {
         program.arguments.retain(|word| !is_flag(word, &[COVERAGE_DIRECTORY]));
         let name = package_name(&program.directory, &here);
-        programs.push(BuiltProgram { label: name.clone(), name, program });
+        programs.push(BuiltProgram { label: name.clone(), name, has_doc_tests: false, program });
     }
 
     // Go has started them as their builds ended.
     programs.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Build { programs, goes_on_after_failure: false, scratch: recording.scratch })
+    let goes_on_after_failure =
+        !rest.iter().any(|word| is_flag(word, &["-failfast", "--failfast"]));
+    Ok(Build { programs, goes_on_after_failure, failures, scratch: recording.scratch })
+}
+
+/// Returns the path of a program, and its package.
+fn package_of(built: &BuiltProgram) -> Result<(String, Arc<Package>), String> {
+    let path = &built.program.executable;
+    let bytes =
+        fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+
+    // The name of a kept program is that of its package, and a hash.
+    let file = path.file_name().unwrap_or_default().to_string_lossy();
+    let own_name = file.rsplit_once('-').map(|(name, _)| name).filter(|_| built.label == ".");
+    let package = Package::new(own_name.unwrap_or(&built.label), &bytes);
+    Ok((path.to_string_lossy().into_owned(), Arc::new(package)))
 }
 
 fn check_flags(arguments: &[String]) -> Result<(), String> {

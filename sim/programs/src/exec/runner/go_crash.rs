@@ -29,6 +29,11 @@ impl Crash {
         }
     }
 
+    /// Returns whether the package `testing` has caught the panic, and so has reported its test as failed.
+    pub(super) fn follows_result(&self) -> bool {
+        self.text.contains("testing.tRunner.func") || self.text.contains(" [recovered")
+    }
+
     /// Returns the failure of the first suspect in the stacks, or else of the only one.
     pub(super) fn failure_among(&self, suspects: &[&String]) -> Option<TestEvent> {
         let mut lines = self.text.lines();

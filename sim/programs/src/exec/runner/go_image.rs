@@ -10,8 +10,8 @@ use super::{
 };
 use crate::exec::outcome::Ending;
 
-/// They name each test, bypass the cache of results, and run one test at a time.
-const FLAGS: [&str; 4] = ["-v", "-count=1", "-p=1", "-parallel=1"];
+/// They name each test, bypass the cache of results, and run one package at a time.
+const FLAGS: [&str; 3] = ["-v", "-count=1", "-p=1"];
 const REPLACED_SWITCHES: [&str; 4] = ["-failfast", "--failfast", "-json", "--json"];
 /// The number of results of one package.
 const MAX_RESULTS: usize = 20_000;
@@ -44,8 +44,8 @@ impl Reader for PackageReader {
         }
 
         let mut read = Vec::new();
-        let verdict =
-            line.split_once('\t').filter(|(verdict, _)| matches!(*verdict, "ok  " | "FAIL"));
+        let is_own = |verdict| verdict == "FAIL" || verdict == "ok  " && self.tests.is_idle();
+        let verdict = line.split_once('\t').filter(|(verdict, _)| is_own(*verdict));
         let Some((verdict, rest)) = verdict else {
             // Go joins the two outputs of a test program.
             self.tests.read_line(Stream::Stderr, line, &mut read);

@@ -8,13 +8,20 @@
 //! | `=== NAME  TestA` | The next logs are its own |
 //! | `    a_test.go:12: text` | A log, which may be an error. Its further lines are indented more |
 //! | `--- FAIL: TestA (0.00s)` | Its result. Those of its subtests follow, indented, and then any panic |
+//!
+//! The tests write to the same output, perhaps without a final newline, and a test may even run a copy of its own program. So such a
+//! line counts only if it names a function of the program, and if Go could have printed it then. Of several results of a test, the
+//! last is Go's.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use super::{
     go_crash::Crash,
     report::{Reader, Stream, TestEvent},
-    tool::bounded_message,
+    tool::{OutputEnd, bounded_message},
 };
 use crate::exec::outcome::Ending;
 
@@ -26,31 +33,68 @@ const MAX_LOG_BYTES: usize = 2 << 10;
 /// The number of tests that may have begun and not ended.
 const MAX_OPEN_TESTS: usize = 100_000;
 
-#[derive(Default)]
+pub(super) struct Package {
+    name: String,
+    /// The names of its program's functions that may be tests.
+    functions: BTreeSet<String>,
+}
+
+impl Package {
+    /// Even a stripped program has the name of each function for its stack traces, as `package.Name` before a zero byte.
+    pub(super) fn new(name: &str, executable: &[u8]) -> Self {
+        let texts = executable.split(|byte| *byte == 0).filter(|text| !text.is_empty());
+        let functions = texts
+            .filter_map(|text| Some(&text[text.iter().rposition(|byte| *byte == b'.')? + 1..]))
+            .filter_map(|function| str::from_utf8(function).ok())
+            .filter(|function| is_top_level(function))
+            .map(String::from)
+            .collect();
+        Self { name: name.into(), functions }
+    }
+}
+
 pub(super) struct ListReader {
+    package: Arc<Package>,
     /// A package and its external tests may both have a name.
-    names: BTreeSet<String>,
+    listed: BTreeSet<String>,
+}
+
+impl ListReader {
+    pub(super) fn new(package: Arc<Package>) -> Self {
+        Self { package, listed: BTreeSet::new() }
+    }
 }
 
 impl Reader for ListReader {
     fn read_line(&mut self, stream: Stream, line: &str, events: &mut Vec<TestEvent>) {
-        let is_new = self.names.len() < MAX_OPEN_TESTS && !self.names.contains(line);
-        if stream == Stream::Stdout && is_top_level(line) && is_new {
-            self.names.insert(line.into());
-            events.push(TestEvent::Listed { test: line.into() });
+        // The output of the package's set-up may precede the first name.
+        let starts = line.char_indices().take(if self.listed.is_empty() { usize::MAX } else { 1 });
+        let mut names = starts.map(|(start, _)| &line[start..]);
+        if stream == Stream::Stdout
+            && let Some(test) = names.find(|name| self.package.functions.contains(*name))
+            && test != "TestMain"
+            && self.listed.insert(test.into())
+        {
+            events.push(TestEvent::Listed { test: test.into() });
         }
     }
 }
 
 #[derive(Default)]
 pub(super) struct VerboseReader {
-    running: BTreeMap<String, VecDeque<Log>>,
+    /// It is unknown in an image.
+    package: Option<Arc<Package>>,
+    /// The tests that run, and those that have ended since the latest begin of a test.
+    open: BTreeMap<String, OpenTest>,
     paused: BTreeSet<String>,
     /// The test or the subtest that owns the next log.
     current: String,
-    /// The latest failure, whose subtests and panic are still to come.
-    failure: Option<Failure>,
+    /// The test with the latest result, unless the summary of a program has followed that.
+    latest: Option<String>,
+    has_failure: bool,
     crash: Crash,
+    /// Both outputs since the latest result.
+    output: OutputEnd,
 }
 
 struct Log {
@@ -60,8 +104,17 @@ struct Log {
     text: String,
 }
 
-struct Failure {
-    test: String,
+#[derive(Clone, Copy, PartialEq)]
+enum Verdict {
+    Pass,
+    Skip,
+    Fail,
+}
+
+#[derive(Default)]
+struct OpenTest {
+    /// It has none while it runs.
+    verdict: Option<Verdict>,
     logs: VecDeque<Log>,
     /// The first failed subtest that has no failed subtest of its own, or else the test.
     culprit: String,
@@ -71,91 +124,126 @@ struct Failure {
 
 impl Reader for VerboseReader {
     fn read_line(&mut self, stream: Stream, line: &str, events: &mut Vec<TestEvent>) {
+        self.output.push(line);
         if stream == Stream::Stderr {
-            self.crash.read_line(line);
-        } else if line.starts_with("    ") {
-            self.read_indented(line);
-        } else if let Some((verb, name)) = progress_in(line) {
-            self.report_failure(events);
-            self.read_progress(verb, name, events);
-        } else if let Some((verdict, name)) = result_in(line) {
-            self.report_failure(events);
-            self.read_result(verdict, name, events);
+            return self.crash.read_line(line);
+        }
+        if self.read_progress(line, events) || self.read_result(line, events) {
+            return;
+        }
+
+        if line.starts_with("    ") {
+            self.read_log(line);
         } else if matches!(line, "PASS" | "FAIL") {
-            self.report_failure(events);
-        } else if let Some(failure) = &mut self.failure {
-            append(&mut failure.details, line);
+            self.latest = None;
+        } else if let Some(test) = self.latest.as_ref().and_then(|name| self.open.get_mut(name)) {
+            append(&mut test.details, line);
         }
     }
 
     fn finish(&mut self, ending: &Ending, _: &[Vec<u8>], events: &mut Vec<TestEvent>) {
         // The panic of a test's own goroutine follows its result. Any other ends the program at once.
-        let failed = self.failure.as_ref().map(|failure| &failure.test);
-        let suspects = Vec::from_iter(failed.into_iter().chain(self.running.keys()));
+        let failed = self.latest.as_ref().filter(|_| self.crash.follows_result());
+        let suspects: Vec<_> = failed.into_iter().chain(self.running()).collect();
         let crash = self.crash.failure_among(&suspects).filter(|_| !ending.is_success());
 
         if let Some(TestEvent::Crashed { test, .. }) = &crash {
-            self.failure.take_if(|failure| failure.test == *test);
+            self.open.remove(test);
 
             // The search would blame the tests beside it.
-            let others = self.running.keys().filter(|other| *other != test);
-            events.extend(others.map(|other| TestEvent::End { test: other.clone() }));
+            events.extend(self.running().map(|other| TestEvent::End { test: other.clone() }));
         }
-        self.report_failure(events);
+        self.report_results(events);
+
+        // Go exits with 1 after a failed test. Any other failure is that of `init`, `TestMain` or a benchmark.
+        let has_failed =
+            matches!(ending, Ending::Exited(code) if *code > u8::from(self.has_failure));
+        if let Some(package) = &self.package
+            && has_failed
+            && crash.is_none()
+            && self.is_idle()
+        {
+            let subject = format!("package {}", package.name);
+            events.push(self.output.error_outside_tests(&subject, ending));
+        }
         events.extend(crash);
     }
 }
 
 impl VerboseReader {
-    fn read_progress(&mut self, verb: &str, name: &str, events: &mut Vec<TestEvent>) {
-        name.clone_into(&mut self.current);
-        let test = name.to_owned();
+    pub(super) fn new(package: Arc<Package>) -> Self {
+        Self { package: Some(package), ..Self::default() }
+    }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.running().next().is_none()
+    }
+
+    fn running(&self) -> impl Iterator<Item = &String> {
+        self.open.iter().filter(|(_, test)| test.verdict.is_none()).map(|(name, _)| name)
+    }
+
+    /// Returns whether the line is Go's report of a test's progress.
+    fn read_progress(&mut self, line: &str, events: &mut Vec<TestEvent>) -> bool {
+        let Some((verb, name)) = progress_in(line) else { return false };
+        let exists = self.package.as_ref().is_none_or(|package| package.functions.contains(name));
+        let is_running = self.open.get(name).is_some_and(|test| test.verdict.is_none());
         let begins = match verb {
-            // Go begins a test only while no other runs, so this would be the output of a nested `go test`.
+            // Go begins a test only while no other runs.
             "RUN" => {
-                is_top_level(name) && self.running.is_empty() && self.paused.len() < MAX_OPEN_TESTS
+                exists && is_top_level(name) && self.is_idle() && self.paused.len() < MAX_OPEN_TESTS
             }
             "CONT" => self.paused.remove(name),
             _ => false,
         };
+
         if begins {
-            self.running.insert(test.clone(), VecDeque::new());
-            events.push(TestEvent::Begin { test });
-        } else if verb == "PAUSE" && self.running.remove(name).is_some() {
-            self.paused.insert(test.clone());
-            events.push(TestEvent::End { test });
+            // No test follows the summary, so the result before it was that of a copy of the program.
+            if verb == "RUN" && self.latest.is_none() {
+                self.open.remove(name);
+            }
+            self.report_results(events);
+            self.open.insert(name.into(), OpenTest::default());
+            events.push(TestEvent::Begin { test: name.into() });
+        } else if verb == "PAUSE" && is_running {
+            self.open.remove(name);
+            self.paused.insert(name.into());
+            events.push(TestEvent::End { test: name.into() });
+        } else if !self.open.contains_key(top_level_of(name)) {
+            return false;
         }
+        name.clone_into(&mut self.current);
+        true
     }
 
-    fn read_result(&mut self, verdict: &str, name: &str, events: &mut Vec<TestEvent>) {
-        let Some((test, logs)) = self.running.remove_entry(name) else { return };
+    /// Returns whether the line is the result of an open test, or of its subtest.
+    fn read_result(&mut self, line: &str, events: &mut Vec<TestEvent>) -> bool {
+        let Some((verdict, name)) = result_in(line) else { return false };
+        let Some(test) = self.open.get_mut(top_level_of(name)) else { return false };
+        if name.contains('/') {
+            if verdict == Verdict::Fail && is_within(name, &test.culprit) {
+                name.clone_into(&mut test.culprit);
+            }
+            return true;
+        }
+
+        if test.verdict.replace(verdict).is_none() {
+            events.push(TestEvent::End { test: name.into() });
+        }
+        name.clone_into(&mut test.culprit);
+        test.details.clear();
+        self.latest = Some(name.into());
 
         // Any crash that the test has printed was that of another process.
         self.crash = Crash::default();
-        match verdict {
-            "PASS" => events.push(TestEvent::Passed { test }),
-            "SKIP" => events.push(TestEvent::Skipped { test }),
-            _ => {
-                events.push(TestEvent::End { test: test.clone() });
-                let culprit = test.clone();
-                self.failure = Some(Failure { test, logs, culprit, details: String::new() });
-            }
-        }
+        self.output = OutputEnd::default();
+        true
     }
 
-    fn read_indented(&mut self, line: &str) {
-        if let Some(failure) = &mut self.failure
-            && let Some((verdict, name)) = result_in(line.trim_start())
-        {
-            if verdict == "FAIL" && is_within(name, &failure.culprit) {
-                name.clone_into(&mut failure.culprit);
-            }
+    fn read_log(&mut self, line: &str) {
+        let Some(OpenTest { logs, .. }) = self.open.get_mut(top_level_of(&self.current)) else {
             return;
-        }
-
-        let test = self.current.split('/').next().unwrap_or_default();
-        let Some(logs) = self.running.get_mut(test) else { return };
+        };
         if let Some((place, text)) = log_in(line) {
             logs.drain(..logs.len().saturating_sub(MAX_LOGS - 1));
             let mut log =
@@ -167,13 +255,21 @@ impl VerboseReader {
         }
     }
 
-    fn report_failure(&mut self, events: &mut Vec<TestEvent>) {
-        events.extend(self.failure.take().map(Failure::into_event));
+    fn report_results(&mut self, events: &mut Vec<TestEvent>) {
+        self.latest = None;
+        for (test, ended) in self.open.extract_if(.., |_, test| test.verdict.is_some()) {
+            self.has_failure |= ended.verdict == Some(Verdict::Fail);
+            events.push(match ended.verdict {
+                Some(Verdict::Pass) => TestEvent::Passed { test },
+                Some(Verdict::Skip) => TestEvent::Skipped { test },
+                _ => ended.into_failure(test),
+            });
+        }
     }
 }
 
-impl Failure {
-    fn into_event(self) -> TestEvent {
+impl OpenTest {
+    fn into_failure(self, test: String) -> TestEvent {
         // Go prints an error like any other log. That of `Fatal` is the last, and testify marks its own.
         let own = || self.logs.iter().filter(|log| log.owner == self.culprit);
         let cause = own().find(|log| log.text.contains("Error Trace:")).or(own().next_back());
@@ -183,7 +279,7 @@ impl Failure {
             None => "the test has failed without a message",
         }];
         let subtest = format!("in {}", self.culprit);
-        if self.culprit != self.test {
+        if self.culprit != test {
             lines.push(&subtest);
         }
 
@@ -195,13 +291,13 @@ impl Failure {
 
         let message = bounded_message(&lines.join("\n"));
         let place = cause.map(|log| log.place.clone());
-        TestEvent::Failed { test: self.test, message, place }
+        TestEvent::Failed { test, message, place }
     }
 }
 
 /// Returns the failed test in a line of the ordinary output without its indentation.
 pub(super) fn failure_in(line: &str) -> Option<String> {
-    result_in(line).filter(|(verdict, _)| *verdict == "FAIL").map(|(_, name)| name.into())
+    result_in(line).filter(|(verdict, _)| *verdict == Verdict::Fail).map(|(_, name)| name.into())
 }
 
 /// Returns the verb and the name in a line such as `=== RUN   TestA`. Output that lacks a newline may precede them.
@@ -210,10 +306,15 @@ fn progress_in(line: &str) -> Option<(&str, &str)> {
     matches!(verb, "RUN" | "PAUSE" | "CONT" | "NAME").then_some((verb, name.trim_start()))
 }
 
-fn result_in(line: &str) -> Option<(&str, &str)> {
+fn result_in(line: &str) -> Option<(Verdict, &str)> {
     let (verdict, rest) = line.rsplit_once("--- ")?.1.split_once(": ")?;
     let (name, _seconds) = rest.strip_suffix("s)")?.rsplit_once(" (")?;
-    matches!(verdict, "PASS" | "SKIP" | "FAIL").then_some((verdict, name))
+    match verdict {
+        "PASS" => Some((Verdict::Pass, name)),
+        "SKIP" => Some((Verdict::Skip, name)),
+        "FAIL" => Some((Verdict::Fail, name)),
+        _ => None,
+    }
 }
 
 /// Returns the place and the text of the first line of a log.
@@ -242,7 +343,12 @@ fn append(text: &mut String, line: &str) {
 fn is_top_level(name: &str) -> bool {
     let is_identifier =
         name.chars().all(|character| character.is_alphanumeric() || character == '_');
-    is_identifier && TEST_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    let rest = TEST_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
+    rest.is_some_and(|rest| !rest.starts_with(char::is_lowercase)) && is_identifier
+}
+
+fn top_level_of(name: &str) -> &str {
+    name.split('/').next().unwrap_or(name)
 }
 
 fn is_within(subtest: &str, parent: &str) -> bool {
@@ -282,7 +388,8 @@ mod tests {
     fn parallel_test_begins_again_only_after_its_pause() {
         const OUTPUT: &str = "=== RUN   TestA\n=== PAUSE TestA\n=== CONT  TestA\n=== CONT  TestA
 === RUN   TestNested\n--- FAIL: TestNested (0.00s)\nno newline--- PASS: TestA (0.00s)";
-        assert_eq!(events(OUTPUT, ""), ["begin TestA", "end TestA", "begin TestA", "pass TestA"]);
+        let expected = ["begin TestA", "end TestA", "begin TestA", "end TestA", "pass TestA"];
+        assert_eq!(events(OUTPUT, ""), expected);
     }
 
     #[test]

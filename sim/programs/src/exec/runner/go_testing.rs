@@ -1,14 +1,17 @@
 //! The test programs of Go's package `testing`, whose top-level tests are the unit of a search.
+//!
+//! `t.Parallel` and `-parallel` are the project's declarations, so parallel tests overlap in every run. They may need each other.
+
+use std::sync::Arc;
 
 use super::{
-    go_output::{ListReader, VerboseReader},
+    go_output::{ListReader, Package, VerboseReader},
     interface::{Abilities, Instrumentation, Invocation, Order, Selection, Tests},
-    tool::MIN_SIDE_BY_SIDE,
 };
 
-/// The user's flags that a selection replaces, or that would repeat tests, stop early, or limit the time of all tests together.
-const REPLACED_FLAGS: [&str; 8] =
-    ["bench", "count", "cpu", "list", "parallel", "run", "shuffle", "timeout"];
+/// The user's flags that a selection replaces, or that would stop early, or limit the time of all tests together.
+const REPLACED_FLAGS: [&str; 7] =
+    ["bench", "benchtime", "list", "parallel", "run", "shuffle", "timeout"];
 /// Those that have no value as their next word.
 const REPLACED_SWITCHES: [&str; 2] = ["failfast", "v"];
 /// The size of the names in a pattern. Linux limits an argument to 128 KiB.
@@ -34,23 +37,23 @@ pub(super) fn abilities(invocation: &Invocation) -> Abilities {
     Abilities {
         reports_begin: true,
         selects: common_subtests(arguments.pattern()).is_some(),
-        lists_separately: true,
+        // The list has no benchmark, and the search would leave out a package that has nothing else.
+        lists_separately: arguments.value("bench").is_none(),
         shuffles: true,
         runs_side_by_side: arguments.parallel() != Some(1),
         ..Abilities::default()
     }
 }
 
-pub(super) fn instrument(invocation: &Invocation, selection: &Selection) -> Instrumentation {
+pub(super) fn instrument(
+    invocation: &Invocation,
+    selection: &Selection,
+    package: Arc<Package>,
+) -> Instrumentation {
     let given = Arguments::of(invocation);
     let pattern = given.pattern();
-    let parallel = if selection.side_by_side {
-        given.parallel().unwrap_or(0).max(MIN_SIDE_BY_SIDE)
-    } else {
-        1
-    };
 
-    let mut arguments = vec!["-test.v".into(), format!("-test.parallel={parallel}")];
+    let mut arguments = vec!["-test.v".into()];
     arguments.push(match (&selection.tests, common_subtests(pattern)) {
         (Tests::List, _) => format!("-test.list={}", top_pattern(pattern)),
         (Tests::Only(names), Some(subtests)) => format!("-test.run={}{subtests}", any_of(names)),
@@ -62,9 +65,14 @@ pub(super) fn instrument(invocation: &Invocation, selection: &Selection) -> Inst
         Order::Shuffled(seed) => arguments.push(format!("-test.shuffle={seed}")),
     }
 
-    // Each further number of processors would repeat the tests.
-    let processors = given.value("cpu").and_then(|list| list.split(',').next_back());
-    arguments.extend(processors.map(|count| format!("-test.cpu={count}")));
+    arguments.extend(given.value("parallel").map(|count| format!("-test.parallel={count}")));
+
+    // A benchmark can fail, so it runs with the entire package. Its time means nothing here, and one iteration suffices.
+    if let Some(benchmarks) = given.value("bench").filter(|_| selection.tests == Tests::All) {
+        let iterations = given.value("benchtime").filter(|time| time.ends_with('x'));
+        arguments.push(format!("-test.bench={benchmarks}"));
+        arguments.push(format!("-test.benchtime={}", iterations.unwrap_or("1x")));
+    }
     arguments.extend(given.kept);
 
     Instrumentation {
@@ -73,8 +81,8 @@ pub(super) fn instrument(invocation: &Invocation, selection: &Selection) -> Inst
         files: Vec::new(),
         report_path: None,
         reader: match selection.tests {
-            Tests::List => Box::new(ListReader::default()),
-            _ => Box::new(VerboseReader::default()),
+            Tests::List => Box::new(ListReader::new(package)),
+            _ => Box::new(VerboseReader::new(package)),
         },
     }
 }
@@ -182,13 +190,13 @@ mod tests {
 
     fn arguments(given: &str, tests: Tests) -> String {
         let selection = Selection { tests, ..Selection::default() };
-        instrument(&invocation(given), &selection).arguments[2..].join(" ")
+        let package = Arc::new(Package::new("sample", &[]));
+        instrument(&invocation(given), &selection, package).arguments[1..].join(" ")
     }
 
     #[test]
     fn names_keep_the_subtests_of_the_user() {
-        const GIVEN: &str =
-            "-test.count=9 -test.failfast=true -test.timeout 1s -test.run=(A|B)[/|]/x/y -own 1";
+        const GIVEN: &str = "-test.failfast=true -test.timeout 1s -test.run=(A|B)[/|]/x/y -own 1";
 
         let names = Tests::Only(vec!["TestA".into(), "TestB".into()]);
         assert_eq!(arguments(GIVEN, names), "-test.run=^(?:TestA|TestB)$/x/y -own 1");

@@ -1,26 +1,30 @@
 //! The hook through which a build tool hands over its test programs.
 //!
-//! Cargo, nextest and Go can start each test program through a wrapper. That is `hook.sh`, which records the call and reports a
+//! Cargo, rustdoc, nextest and Go can start each test program through a wrapper. That is `hook.sh`, which records the call and reports a
 //! pass. So the tool chooses the programs, their arguments, their variables and their directories, as it always does.
 
 use std::{
     env,
     fs::{self, File},
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
     process,
-    time::SystemTime,
 };
 
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::interface::TestProgram;
+use super::{interface::TestProgram, tool::install};
 use crate::host::{
     aliases::KEPT_PROGRAMS,
     cache::{self, EntryKind},
 };
 
+/// The variables that set the runners of cargo's targets whose programs a node can run.
+pub(super) const RUNNER_VARIABLES: [&str; 2] = [
+    "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER",
+    "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER",
+];
 const SCRIPT_NAME: &str = "hook.sh";
 /// The variables that describe the user's shell, even if the tool has changed them.
 const DROPPED_VARIABLES: [&str; 5] = ["OLDPWD", "PATH", "PWD", "SHLVL", "_"];
@@ -37,8 +41,18 @@ pub(super) enum Mode {
     Skip,
     /// It keeps a copy of the program, which the tool will delete.
     Copy,
-    /// It runs the program, because the tool needs its list of tests.
-    Run,
+    /// It runs a program that the tool asks for its list of tests.
+    List,
+    /// It keeps a copy of a doc test, and fails with the name of that call. Any other program has no record.
+    Doc,
+}
+
+/// One call of the hook.
+pub(super) struct Call {
+    pub(super) name: String,
+    pub(super) program: TestProgram,
+    /// The copy of its executable, if the mode keeps one. It lasts as long as the [`Recording`].
+    pub(super) copy: PathBuf,
 }
 
 /// The records of one run of a tool.
@@ -53,7 +67,7 @@ impl Recording {
     pub(super) fn new(mode: Mode) -> Result<Self, String> {
         let create = || -> io::Result<Self> {
             let scratch = tempfile::tempdir()?;
-            fs::write(scratch.path().join(SCRIPT_NAME), include_str!("hook.sh"))?;
+            install(&scratch.path().join(SCRIPT_NAME), include_bytes!("hook.sh"))?;
             Ok(Self { handle: File::open(scratch.path())?, scratch, mode })
         };
         create().map_err(|error| format!("cannot create a temporary directory: {error}"))
@@ -64,39 +78,49 @@ impl Recording {
         let mode = match self.mode {
             Mode::Skip => "skip",
             Mode::Copy => "copy",
-            Mode::Run => "run",
+            Mode::List => "list",
+            Mode::Doc => "doc",
         };
         let descriptor = descriptor_of(&self.handle);
         format!("/bin/sh /proc/{}/fd/{descriptor}/{SCRIPT_NAME} {mode}", process::id())
     }
 
-    /// Returns the programs in the order of their calls, each with only the variables that the tool has set.
+    /// Returns the programs of its [calls](Self::calls). Their copies move to the cache.
     pub(super) fn programs(&self) -> Result<Vec<TestProgram>, String> {
-        self.read_calls().map_err(|error| format!("cannot record the test programs: {error}"))
-    }
-
-    fn read_calls(&self) -> io::Result<Vec<TestProgram>> {
-        let calls = match fs::read_to_string(self.scratch.path().join("calls")) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            calls => calls?,
-        };
-
         // A program sees its own path, so that should be the same when a seed is repeated.
         let is_copied = self.mode == Mode::Copy;
         let cached = is_copied.then(|| cache::subdirectory(KEPT_PROGRAMS, KEPT_PROGRAM)).flatten();
         let kept = cached.as_deref().unwrap_or(self.scratch.path());
 
         let mut programs = Vec::new();
-        for call in calls.lines().map(|name| self.scratch.path().join(name)) {
-            let mut program = read_call(&call)?;
+        for Call { name, mut program, copy } in self.calls()? {
             if is_copied {
-                program.executable = keep(&call.join("program"), &program.executable, kept)?;
+                program.executable = keep(&copy, &program.executable, kept).map_err(failure)?;
             }
-            fs::remove_dir_all(call)?;
+            fs::remove_dir_all(self.scratch.path().join(name)).map_err(failure)?;
             programs.push(program);
         }
         Ok(programs)
     }
+
+    /// Returns the calls in their order, each with only the variables that the tool has set.
+    pub(super) fn calls(&self) -> Result<Vec<Call>, String> {
+        let names = match fs::read_to_string(self.scratch.path().join("calls")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+            names => names.map_err(failure)?,
+        };
+
+        let read = |name: &str| {
+            let directory = self.scratch.path().join(name);
+            let program = read_call(&directory).map_err(failure)?;
+            Ok(Call { name: name.into(), program, copy: directory.join("program") })
+        };
+        names.lines().map(read).collect()
+    }
+}
+
+fn failure(error: io::Error) -> String {
+    format!("cannot record the test programs: {error}")
 }
 
 #[cfg(unix)]
@@ -140,17 +164,6 @@ fn keep(executable: &Path, original: &Path, directory: &Path) -> io::Result<Path
     let stem = original.file_stem().unwrap_or_default().to_string_lossy();
     let name = format!("{stem}-{:016x}.{}", xxh3_64(&bytes), KEPT_PROGRAM.extension);
     let path = directory.join(name);
-
-    // Another search may be running an earlier copy, and needs that to keep its name.
-    if fs::read(&path).is_ok_and(|kept| kept == bytes) {
-        File::open(&path)?.set_modified(SystemTime::now())?;
-        return Ok(path);
-    }
-
-    let mut copy =
-        NamedTempFile::with_suffix_in(format!(".{}", KEPT_PROGRAM.extension), directory)?;
-    copy.write_all(&bytes)?;
-    copy.as_file().set_permissions(executable.metadata()?.permissions())?;
-    copy.persist(&path)?;
+    install(&path, &bytes)?;
     Ok(path)
 }

@@ -26,6 +26,8 @@ pub(crate) struct BuiltProgram {
     pub(crate) name: String,
     /// Its name in the user's terms, such as `tests/pool.rs`, which is the same on any machine, and unique in its build.
     pub(crate) label: String,
+    /// Whether it runs the doc tests of a crate.
+    pub(crate) has_doc_tests: bool,
     pub(crate) program: TestProgram,
 }
 
@@ -33,6 +35,8 @@ pub(crate) struct Build {
     pub(crate) programs: Vec<BuiltProgram>,
     /// Whether the user wants the other programs to run after one has failed.
     pub(crate) goes_on_after_failure: bool,
+    /// The failures of the user's code on the host, beside which the programs can still run. The first line of each names it.
+    pub(crate) failures: Vec<String>,
     /// It holds the executables, if the cache cannot.
     pub(crate) scratch: TempDir,
 }
@@ -193,11 +197,13 @@ pub(crate) trait Runner: Send + Sync {
     }
 }
 
-/// The command that a wrapper such as `uv run` would start.
+/// A command that a wrapper such as `uv run` would start.
 pub(crate) struct Unwrapped {
     pub(crate) command: Vec<String>,
     /// The variables that the wrapper would set. They may hold paths of the host.
     pub(crate) variables: Vec<(String, String)>,
+    /// Its name in the user's terms, which is the same on any machine. The first command of a wrapper has none.
+    pub(crate) label: Option<String>,
 }
 
 /// Splits a summary into its words and numbers.

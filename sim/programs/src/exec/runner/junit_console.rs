@@ -1,55 +1,19 @@
-//! The console launcher of the JUnit Platform. With `--details=verbose`, it prints the source of each test before that runs, and its
-//! status afterwards.
-
-use std::collections::{BTreeSet, HashMap};
+//! The console launcher of the JUnit Platform. It loads `junit/Plugin.java` from its class path, which selects and reports the tests.
 
 use super::{
-    failure_text::{FailureText, start_of},
     flags::without_flags,
     interface::{Abilities, Instrumentation, Invocation, Order, Runner, Selection, Tests},
     report::{Reader, Stream, TestEvent},
+    tool::OutputEnd,
 };
+use crate::{exec::outcome::Ending, supervision::watch::SUPPORT_DIRECTORY};
 
 const MAIN_CLASS: &str = "org.junit.platform.console.ConsoleLauncher";
-const REMOVED_SWITCHES: [&str; 3] = ["--fail-fast", "--disable-ansi-colors", "--disable-banner"];
-const REMOVED_OPTIONS: [&str; 2] = ["--details", "--details-theme"];
-/// The launcher runs the union of its selectors. The value of these flags is optional.
-const SCANS: [&str; 3] = ["--scan-classpath", "--scan-class-path", "--scan-modules"];
-const SELECTORS: [&str; 21] = [
-    "-u",
-    "--select-uri",
-    "-f",
-    "--select-file",
-    "-d",
-    "--select-directory",
-    "-o",
-    "--select-module",
-    "-p",
-    "--select-package",
-    "-c",
-    "--select-class",
-    "-m",
-    "--select-method",
-    "-r",
-    "--select-resource",
-    "-i",
-    "--select-iteration",
-    "--uid",
-    "--select-unique-id",
-    "--select",
-];
-
-const PARALLEL_KEY: &str = "junit.jupiter.execution.parallel.enabled";
+const PLUG_IN: &[u8] = include_bytes!("junit/plugin.jar");
+const REMOVED_SWITCHES: [&str; 1] = ["--fail-fast"];
 const SEED_KEY: &str = "junit.jupiter.execution.order.random.seed";
-/// A class that has an order of its own keeps that.
-const RANDOM_ORDERERS: [(&str, &str); 2] = [
-    ("junit.jupiter.testmethod.order.default", "org.junit.jupiter.api.MethodOrderer$Random"),
-    ("junit.jupiter.testclass.order.default", "org.junit.jupiter.api.ClassOrderer$Random"),
-];
-
-const MAX_NAME_BYTES: usize = 1_000;
-/// The number of methods whose invocations are numbered.
-const MAX_METHODS: usize = 100_000;
+/// The phase that follows all tests. The launcher's own exit codes then go up to 2.
+const LAST_PHASE: &str = "launcher";
 
 pub(super) struct JunitConsole;
 
@@ -79,16 +43,8 @@ impl Runner for JunitConsole {
         method_in(line)
     }
 
-    fn abilities(&self, invocation: &Invocation) -> Abilities {
-        // The selectors in a file of arguments cannot be removed.
-        let has_file = launcher_arguments(&invocation.arguments)
-            .is_some_and(|(_, own)| own.iter().any(|word| word.starts_with('@')));
-        Abilities {
-            reports_begin: true,
-            selects: !has_file,
-            shuffles: true,
-            ..Abilities::default()
-        }
+    fn abilities(&self, _: &Invocation) -> Abilities {
+        Abilities { reports_begin: true, selects: true, shuffles: true, ..Abilities::default() }
     }
 
     fn instrument(
@@ -97,62 +53,41 @@ impl Runner for JunitConsole {
         selection: &Selection,
     ) -> Option<Instrumentation> {
         let (of_java, own) = launcher_arguments(&invocation.arguments)?;
-        let mut own = without_flags(own, &REMOVED_SWITCHES, &REMOVED_OPTIONS);
-        own.extend(
-            ["--details=verbose", "--details-theme=ascii", "--disable-ansi-colors"]
-                .map(String::from),
-        );
+        let mut own = without_flags(own, &REMOVED_SWITCHES, &[]);
+        own.push(format!("--class-path={SUPPORT_DIRECTORY}/plugin.jar"));
 
-        match &selection.tests {
-            Tests::All | Tests::List => {}
-            Tests::Only(tests) => own = with_selectors(own, tests),
-            Tests::Except(tests) => {
-                // The launcher can exclude only entire classes.
-                let classes = tests.iter().filter(|test| !test.starts_with('['));
-                let classes = classes.filter_map(|test| test.split(['#', '$']).next());
-                for class in BTreeSet::from_iter(classes) {
-                    own.push(format!(r"--exclude-classname=\Q{class}\E(\$.*)?"));
-                }
-            }
-        }
-
-        // The lines of tests that run at once would be interleaved.
-        configure(&mut own, PARALLEL_KEY, "false");
-        let seed = match selection.order {
-            Order::Given => None,
-            Order::Reversed => Some(0),
-            Order::Shuffled(seed) => Some(seed),
-        };
-        if seed.is_some() {
-            for (key, orderer) in RANDOM_ORDERERS {
-                configure(&mut own, key, orderer);
-            }
-        }
         // The project's own random order would take its seed from the clock.
-        configure(&mut own, SEED_KEY, &seed.unwrap_or(0).to_string());
+        let seed = match selection.order {
+            Order::Given | Order::Reversed => 0,
+            Order::Shuffled(seed) => seed,
+        };
+        configure(&mut own, SEED_KEY, &seed.to_string());
 
         Some(Instrumentation {
             arguments: [of_java, &own].concat(),
             variables: Vec::new(),
-            files: Vec::new(),
-            report_path: None,
-            reader: Box::new(TreeReader::default()),
+            files: vec![("plugin.jar", PLUG_IN.into()), ("selection.txt", lines_of(selection))],
+            report_path: Some(format!("{SUPPORT_DIRECTORY}/phase.txt")),
+            reader: Box::new(PhaseReader::default()),
         })
     }
 }
 
-/// Replaces the user's selectors by the methods of some tests. A test without a method leaves them as they are.
-fn with_selectors(arguments: Vec<String>, tests: &[String]) -> Vec<String> {
-    let methods = tests.iter().map(|test| test.split(" #").next().unwrap_or(test));
-    if methods.clone().any(|method| method.starts_with('[')) {
-        return arguments;
-    }
+/// Returns the file from which the plug-in learns its task.
+fn lines_of(selection: &Selection) -> Vec<u8> {
+    let (mode, tests) = match &selection.tests {
+        Tests::All => ("all", &[][..]),
+        Tests::List => ("list", &[][..]),
+        Tests::Only(tests) => ("only", &tests[..]),
+        Tests::Except(tests) => ("except", &tests[..]),
+    };
+    let order = if selection.order == Order::Given { "given" } else { "shuffled" };
 
-    let mut arguments = without_flags(&arguments, &[], &[&SCANS[..], &SELECTORS].concat());
-    let mut seen = BTreeSet::new();
-    let methods = methods.filter(|method| seen.insert(*method));
-    arguments.extend(methods.map(|method| format!("--select-method={method}")));
-    arguments
+    let methods = tests.iter().map(|test| match test.rsplit_once(" #") {
+        Some((method, number)) if number.parse::<u32>().is_ok() => method,
+        _ => test,
+    });
+    [mode, order].into_iter().chain(methods).collect::<Vec<_>>().join("\n").into_bytes()
 }
 
 /// Sets a parameter. The launcher rejects a key that it gets twice.
@@ -177,94 +112,34 @@ fn method_in(source: &str) -> Option<String> {
     Some(format!("{class}#{method}{parameters}"))
 }
 
+/// Reports a run that has ended outside its tests, as in `@BeforeAll`. The plug-in's file names the code that was running, and then
+/// the tests that were waiting for it.
 #[derive(Default)]
-struct TreeReader {
-    /// The identifier of the entry whose source comes next.
-    identifier: Option<String>,
-    current: Option<String>,
-    /// The exception of that test, or else of a class.
-    exception: FailureText,
-    is_in_exception: bool,
-    invocations: HashMap<String, usize>,
+struct PhaseReader {
+    output: OutputEnd,
 }
 
-impl TreeReader {
-    fn begin(&mut self, name: &str, events: &mut Vec<TestEvent>) {
-        let name = start_of(name, MAX_NAME_BYTES);
-        if self.invocations.len() < MAX_METHODS {
-            *self.invocations.entry(name.into()).or_default() += 1;
-        }
-        let test = match self.invocations.get(name) {
-            Some(count) if *count > 1 => format!("{name} #{count}"),
-            _ => name.into(),
-        };
-
-        events.push(TestEvent::Begin { test: test.clone() });
-        self.current = Some(test);
+impl Reader for PhaseReader {
+    fn read_line(&mut self, _: Stream, line: &str, _: &mut Vec<TestEvent>) {
+        self.output.push(line);
     }
 
-    fn end(&mut self, status: &str, events: &mut Vec<TestEvent>) {
-        // An engine need not give its tests a source.
-        if let Some(identifier) = self.identifier.take() {
-            self.begin(&identifier, events);
-        }
-        let exception = std::mem::take(&mut self.exception);
-        let Some(test) = self.current.take() else { return };
+    fn finish(&mut self, ending: &Ending, files: &[Vec<u8>], events: &mut Vec<TestEvent>) {
+        let text = files.first().map(|file| String::from_utf8_lossy(file)).unwrap_or_default();
+        let mut lines = text.lines().filter(|line| !line.is_empty());
 
-        events.push(match status.rsplit(' ').next() {
-            Some("SUCCESSFUL") => TestEvent::Passed { test },
-            Some("FAILED") => exception.event(test, ""),
-            _ => TestEvent::Skipped { test },
-        });
-    }
-
-    /// A container has no status. An exception shows that it has failed, as in `@BeforeAll`, unless that is a false assumption.
-    fn end_container(&mut self, name: &str, events: &mut Vec<TestEvent>) {
-        let exception = std::mem::take(&mut self.exception);
-        let message = exception.message("");
-        let is_assumption = message.starts_with("org.opentest4j.TestAbortedException")
-            || message.starts_with("org.junit.AssumptionViolatedException");
-        if !exception.is_empty() && !is_assumption {
-            let name = start_of(name, MAX_NAME_BYTES / 4);
-            events.push(TestEvent::Error { message: format!("{name} has failed: {message}") });
-        }
-    }
-}
-
-impl Reader for TreeReader {
-    fn read_line(&mut self, stream: Stream, line: &str, events: &mut Vec<TestEvent>) {
-        // A test may have printed the start of the line.
-        let Some((_, entry)) = line.split_once("| ").filter(|_| stream == Stream::Stdout) else {
+        // A limit of ours is not a failure of that code.
+        let Some(phase) = lines.next().filter(|_| !matches!(ending, Ending::Exceeded(_))) else {
             return;
         };
-        let entry = entry.trim_start_matches(['|', ' ']);
-        let is_in_exception = std::mem::take(&mut self.is_in_exception);
-        let is_idle = self.current.is_none();
 
-        match entry.split_once(": ") {
-            Some(("uniqueId", identifier)) if is_idle => self.identifier = Some(identifier.into()),
-            Some(("source", source)) if is_idle => {
-                if let Some(identifier) = self.identifier.take() {
-                    self.begin(&method_in(source).unwrap_or(identifier), events);
-                }
-            }
-            Some(("caught", text)) if !is_in_exception => {
-                self.exception.push_line(text);
-                self.is_in_exception = true;
-            }
-            Some(("duration", _)) => {}
-            Some(("status", status)) if status.starts_with('[') => self.end(status, events),
-            _ => match entry
-                .strip_prefix("'-- ")
-                .and_then(|rest| rest.split_once(" finished after "))
-            {
-                Some((name, _)) if is_idle => self.end_container(name, events),
-                _ if is_in_exception => {
-                    self.exception.push_line(entry);
-                    self.is_in_exception = true;
-                }
-                _ => {}
-            },
+        if phase != LAST_PHASE {
+            events.push(self.output.error_outside_tests(phase, ending));
+
+            // Otherwise each further run would end here too, before the other classes.
+            events.extend(lines.map(|test| TestEvent::Skipped { test: test.into() }));
+        } else if matches!(ending, Ending::Exited(3..)) {
+            events.push(self.output.error_outside_tests("JUnit's launcher", ending));
         }
     }
 }
@@ -274,21 +149,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn selection_replaces_selectors_and_parameters() {
-        let given = format!(
-            "-jar lib/junit-platform-console-standalone.jar execute --scan-classpath out -cp out \
-             --details tree --config {PARALLEL_KEY}=true -c=a.B"
-        );
+    fn jar_is_built_from_the_present_source() {
+        let source = include_bytes!("junit/Plugin.java");
+        let is_current = PLUG_IN.windows(source.len()).any(|bytes| bytes == source);
+        assert!(is_current, "run sim/programs/src/exec/runner/junit/build.sh");
+    }
+
+    #[test]
+    fn selection_names_methods_and_replaces_the_seed() {
+        let given = format!("-jar junit-platform-console.jar --config {SEED_KEY}=5 -c=a.B");
         let arguments = given.split(' ').map(String::from).collect();
-        let tests = Tests::Only(vec!["a.B#c(int)".into(), "a.B#c(int) #2".into()]);
+        let tests = Tests::Only(vec!["a.B#c(int) #2".into()]);
 
         let invocation = Invocation { arguments, ..Invocation::default() };
-        let changes =
-            JunitConsole.instrument(&invocation, &Selection { tests, ..Selection::default() });
-        let expected = format!(
-            "execute -cp out --details=verbose --details-theme=ascii --disable-ansi-colors \
-             --select-method=a.B#c(int) --config={PARALLEL_KEY}=false --config={SEED_KEY}=0"
+        let selection = Selection { tests, ..Selection::default() };
+        let changes = JunitConsole.instrument(&invocation, &selection).unwrap();
+        assert_eq!(
+            changes.arguments[2..].join(" "),
+            format!("-c=a.B --class-path={SUPPORT_DIRECTORY}/plugin.jar --config={SEED_KEY}=0")
         );
-        assert_eq!(changes.unwrap().arguments[2..].join(" "), expected);
+        assert_eq!(changes.files[1].1, b"only\ngiven\na.B#c(int)");
     }
 }

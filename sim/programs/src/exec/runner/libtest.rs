@@ -3,7 +3,7 @@
 //! Its events in JSON and its shuffling are unstable flags, which a program of any toolchain accepts with `RUSTC_BOOTSTRAP`. It
 //! writes the begin of a test just before it starts that test's thread.
 
-use std::env;
+use std::{collections::BTreeSet, env, path::Path};
 
 use serde::Deserialize;
 
@@ -14,13 +14,15 @@ use super::{
     },
     report::{Reader, Stream, TestEvent},
     rust_panic::failure_of,
-    tool::{MIN_SIDE_BY_SIDE, is_flag},
+    tool::{MIN_SIDE_BY_SIDE, OutputEnd, is_flag},
 };
+use crate::exec::outcome::Ending;
 
 /// The flags with which a program reports its events.
 pub(super) const EVENT_FLAGS: [&str; 2] = ["-Zunstable-options", "--format=json"];
 /// The start of an event. Output that a test has not ended with a newline precedes it.
 const EVENT_START: &str = r#"{ "type": "test", "#;
+const SUITE_START: &str = r#"{ "type": "suite", "#;
 const OUTPUT_START: &str = r#", "stdout": ""#;
 const FLAGS_WITH_VALUES: [&str; 7] =
     ["--color", "--format", "--logfile", "--shuffle-seed", "--skip", "--test-threads", "-Z"];
@@ -41,6 +43,8 @@ const REPLACED_FLAGS: [&str; 12] = [
 ];
 /// The variables that do the same, unless they are 0.
 const REPLACED_VARIABLES: [&str; 2] = ["RUST_TEST_NOCAPTURE", "RUST_TEST_SHUFFLE"];
+/// Its exit code after a failed test.
+const TEST_FAILED: u8 = 101;
 const THREADS_VARIABLE: &str = "RUST_TEST_THREADS";
 
 /// Returns the number of passed tests in a line of the ordinary output, if that is a summary.
@@ -108,7 +112,11 @@ pub(super) fn instrument(invocation: &Invocation, selection: &Selection) -> Inst
         variables: event_variables(invocation),
         files: Vec::new(),
         report_path: None,
-        reader: if is_list { Box::new(ListReader) } else { Box::new(EventReader) },
+        reader: if is_list {
+            Box::new(ListReader)
+        } else {
+            Box::new(EventReader::new(invocation, threads))
+        },
     }
 }
 
@@ -125,6 +133,14 @@ pub(super) fn event_variables(invocation: &Invocation) -> Vec<Variable> {
         variables.push(variable("RUSTC_BOOTSTRAP", "orrery_sim"));
     }
     variables
+}
+
+/// Returns the arguments that choose tests, and the number of threads.
+pub(super) fn selecting_arguments(arguments: &[String]) -> Vec<String> {
+    let flags = ["--exclude-should-panic", "--ignored", "--include-ignored", "--test-threads"];
+    let mut options = options_of(arguments);
+    options.retain(|option| is_filter(&option[0]) || is_flag(&option[0], &flags));
+    options.concat()
 }
 
 /// Splits arguments into filters and flags, each with its value.
@@ -165,12 +181,76 @@ impl Reader for ListReader {
     }
 }
 
-struct EventReader;
+/// A test can write past libtest's capture, and its children do. So an event counts only where libtest could have written it, and of
+/// several results of a test the last is libtest's.
+struct EventReader {
+    /// The name of the program's target.
+    target: String,
+    threads: usize,
+    running: BTreeSet<String>,
+    /// The results since the latest begin of a test.
+    results: Vec<(String, TestEvent)>,
+    /// The output since the latest event.
+    output: OutputEnd,
+}
+
+impl EventReader {
+    fn new(invocation: &Invocation, threads: usize) -> Self {
+        let file = Path::new(&invocation.program).file_name().unwrap_or_default().to_string_lossy();
+        Self {
+            target: file.rsplit_once('-').map_or(&*file, |(name, _hash)| name).into(),
+            threads,
+            running: BTreeSet::new(),
+            results: Vec::new(),
+            output: OutputEnd::default(),
+        }
+    }
+
+    fn report_results(&mut self, events: &mut Vec<TestEvent>) {
+        events.extend(self.results.drain(..).map(|(_, result)| result));
+    }
+}
 
 impl Reader for EventReader {
     fn read_line(&mut self, stream: Stream, line: &str, events: &mut Vec<TestEvent>) {
-        if stream == Stream::Stdout {
-            events.extend(event_in(line));
+        let Some(event) = event_in(line).filter(|_| stream == Stream::Stdout) else {
+            if !line.starts_with(SUITE_START) {
+                self.output.push(line);
+            }
+            return;
+        };
+
+        self.output = OutputEnd::default();
+        match &event {
+            TestEvent::Begin { test } => {
+                let has_free_thread = self.running.len() < self.threads;
+                if has_free_thread && self.running.insert(test.clone()) {
+                    self.report_results(events);
+                    events.push(event);
+                }
+            }
+            TestEvent::Passed { test }
+            | TestEvent::Skipped { test }
+            | TestEvent::Failed { test, .. } => {
+                if self.running.remove(test) {
+                    events.push(TestEvent::End { test: test.clone() });
+                    self.results.push((test.clone(), event));
+                } else if let Some(entry) = self.results.iter_mut().find(|(name, _)| name == test) {
+                    entry.1 = event;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn finish(&mut self, ending: &Ending, _: &[Vec<u8>], events: &mut Vec<TestEvent>) {
+        self.report_results(events);
+
+        // A failed test would otherwise explain this code, which is that of a hook at the program's start or exit.
+        let is_foreign = matches!(ending, Ending::Exited(code @ 1..) if *code != TEST_FAILED);
+        if is_foreign && self.running.is_empty() {
+            let subject = format!("test program {}", self.target);
+            events.push(self.output.error_outside_tests(&subject, ending));
         }
     }
 }
@@ -188,7 +268,7 @@ struct Record {
 
 /// Returns the event at the end of a line.
 pub(super) fn event_in(line: &str) -> Option<TestEvent> {
-    let text = &line[line.find(EVENT_START)?..];
+    let text = &line[line.rfind(EVENT_START)?..];
     let Record { name: test, event, stdout, message } =
         serde_json::from_str(text).ok().or_else(|| damaged_record(text))?;
 

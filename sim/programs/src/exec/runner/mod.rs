@@ -8,9 +8,11 @@
 //! | Any other, and each in an image | In each run, with its tests |
 
 mod cargo;
+mod cargo_doc;
 mod cargo_image;
 mod cargo_target;
 mod ctest;
+mod driver;
 mod failure_text;
 mod flags;
 mod go;

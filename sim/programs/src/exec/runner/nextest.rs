@@ -1,45 +1,55 @@
 //! `cargo nextest run`.
 //!
 //! On the host, `cargo nextest list` builds the test programs and applies the user's filters. The hook records their variables as
-//! nextest lists them. In a run, `nextest.bash` then starts a process for each test of one program. So no run pays for nextest's own
-//! start, no stall falls on its threads, and the tests can have any order.
+//! nextest lists them. In a run, the [`driver`] then starts a process for each test of one program.
+//!
+//! Setup scripts and groups give single tests further variables. For those, nextest also makes a run on the host, in which its
+//! scripts run as a step of the build, and the hook records each test.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::{Path, PathBuf},
+    fs,
+    path::PathBuf,
     process::{Command, Stdio},
     sync::OnceLock,
 };
 
 use serde::Deserialize;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    cargo::{RUNNER_VARIABLES, subcommand},
+    cargo::subcommand,
     cargo_target::uses_libtest,
-    hook::{Mode, Recording},
+    driver::{self, DriverCall, Report, Table},
+    flags::without_flags,
+    hook::{Mode, RUNNER_VARIABLES, Recording},
     interface::{
-        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Order, Origin, Remarks,
-        Runner, Selection, TestProgram, Tests, number_of, words_of,
+        Abilities, Build, BuiltProgram, Instrumentation, Invocation, Remarks, Runner, Selection,
+        TestProgram, number_of, words_of,
     },
     libtest,
     nextest_options::Options,
-    report::{Reader, Stream, TestEvent},
-    tool::{MIN_SIDE_BY_SIDE, build_failure, run_tool},
+    tool::{bounded_message, build_failure, run_tool},
 };
 use crate::{exec::outcome::Ending, host::executable::Executable};
 
-const DRIVER: &str = include_str!("nextest.bash");
 /// The exit code of nextest for a failed test.
 const TEST_FAILED: u8 = 100;
+/// Its exit codes for a run without a test, and for a failed setup script.
+const NO_TESTS_RUN: i32 = 4;
+const SETUP_SCRIPT_FAILED: i32 = 105;
 /// The variables that nextest sets for a test, and not for a list. The identifier of a run would be random.
-const RUN_VARIABLES: [(&str, &str); 4] = [
+const RUN_VARIABLES: [(&str, &str); 8] = [
     ("NEXTEST_ATTEMPT", "1"),
     ("NEXTEST_RUN_ID", "00000000-0000-4000-8000-000000000000"),
+    ("NEXTEST_STRESS_CURRENT", "none"),
+    ("NEXTEST_STRESS_TOTAL", "none"),
     ("NEXTEST_TEST_GROUP", "@global"),
+    ("NEXTEST_TEST_GROUP_SLOT", "none"),
     ("NEXTEST_TEST_PHASE", "run"),
+    ("NEXTEST_TOTAL_ATTEMPTS", "1"),
 ];
+/// The variables of nextest's own that a test takes from the run on the host. A script may set no name with their prefix.
+const GROUP_VARIABLES: [&str; 2] = ["NEXTEST_TEST_GROUP", "NEXTEST_TEST_GROUP_SLOT"];
 
 #[derive(Default)]
 pub(super) struct Nextest {
@@ -76,15 +86,6 @@ struct FilterMatch {
     status: String,
 }
 
-/// The arguments of `nextest.bash`.
-struct DriverCall {
-    /// The file name of the test program.
-    program: String,
-    is_side_by_side: bool,
-    has_events: bool,
-    tests: Vec<String>,
-}
-
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
     matches!(name, "cargo" | "cargo-nextest")
         && subcommand(arguments, &["nextest"])
@@ -114,7 +115,7 @@ impl Runner for Nextest {
     }
 
     fn failure_in(&self, line: &str) -> Option<String> {
-        failed_test_in(line).map(|(test, _)| test.into()).or_else(|| libtest::failure_in(line))
+        failed_test_in(line).map(String::from).or_else(|| libtest::failure_in(line))
     }
 
     fn exit_code(&self, ending: &Ending) -> u8 {
@@ -123,13 +124,7 @@ impl Runner for Nextest {
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {
-        DriverCall::of(invocation).map_or_else(Abilities::default, |call| Abilities {
-            reports_begin: true,
-            selects: true,
-            shuffles: true,
-            runs_side_by_side: call.is_side_by_side,
-            ..Abilities::default()
-        })
+        DriverCall::of(invocation).map_or_else(Abilities::default, |call| call.abilities())
     }
 
     fn instrument(
@@ -137,64 +132,12 @@ impl Runner for Nextest {
         invocation: &Invocation,
         selection: &Selection,
     ) -> Option<Instrumentation> {
-        let given = DriverCall::of(invocation)?;
-        let has_events = self.libtest_programs.get()?.contains(&given.program);
-        let call = DriverCall {
-            program: given.program,
-            is_side_by_side: selection.side_by_side,
-            has_events,
-            tests: select(&given.tests, selection),
-        };
-
-        Some(Instrumentation {
-            arguments: call.arguments(),
-            variables: if has_events { libtest::event_variables(invocation) } else { Vec::new() },
-            files: Vec::new(),
-            report_path: None,
-            reader: Box::new(DriverReader { unlisted: given.tests, results: BTreeMap::new() }),
-        })
-    }
-}
-
-impl DriverCall {
-    fn of(invocation: &Invocation) -> Option<Self> {
-        let [program, lanes, report, tests @ ..] = &invocation.arguments[..] else { return None };
-        (invocation.origin == Origin::Build).then(|| Self {
-            program: program.clone(),
-            is_side_by_side: lanes != "1",
-            has_events: report == "events",
-            tests: tests.to_vec(),
-        })
-    }
-
-    fn arguments(self) -> Vec<String> {
-        let is_needed = self.is_side_by_side && self.tests.len() > 1;
-        let lanes = if is_needed { MIN_SIDE_BY_SIDE } else { 1 };
-        let report = if self.has_events { "events" } else { "lines" };
-        [vec![self.program, lanes.to_string(), report.into()], self.tests].concat()
-    }
-}
-
-fn select(all: &[String], selection: &Selection) -> Vec<String> {
-    let mut tests = all.to_vec();
-    match &selection.tests {
-        Tests::All => {}
-        Tests::List => tests.clear(),
-        Tests::Only(names) | Tests::Except(names) => {
-            let is_wanted = matches!(selection.tests, Tests::Only(_));
-            let names = BTreeSet::from_iter(names);
-            tests.retain(|test| names.contains(test) == is_wanted);
+        let mut call = DriverCall::of(invocation)?;
+        if self.libtest_programs.get()?.contains(&call.program) {
+            call.report = Report::Events;
         }
+        Some(call.instrument(invocation, selection))
     }
-
-    match selection.order {
-        Order::Given => {}
-        Order::Reversed => tests.reverse(),
-        Order::Shuffled(seed) => {
-            tests.sort_by_cached_key(|test| xxh3_64_with_seed(test.as_bytes(), seed.into()));
-        }
-    }
-    tests
 }
 
 /// Returns the build, and the file names of those of its programs that use libtest.
@@ -210,7 +153,7 @@ fn build(
     remark(
         "nextest builds and lists the tests once, on this machine, and only their processes are simulated",
     );
-    let recording = Recording::new(Mode::Run)?;
+    let recording = Recording::new(Mode::List)?;
     let mut nextest = Command::new(&invocation.program);
     nextest.args(head).args(["list", "--message-format=json"]).args(&options.for_list);
     nextest.envs(RUNNER_VARIABLES.map(|name| (name, recording.hook())));
@@ -223,7 +166,10 @@ fn build(
         .map_err(|error| format!("cannot read nextest's list of tests: {error}"))?;
 
     let is_side_by_side = options.allows_side_by_side(remark);
-    let calls = recording.programs()?;
+    let listings = recording.programs()?;
+    let mut failures = Vec::new();
+    let test_calls = record_tests(&invocation.program, head, &options, &mut failures)?;
+
     let mut programs = Vec::new();
     let mut libtest_programs = BTreeSet::new();
     for (label, listed) in list.rust_suites {
@@ -239,111 +185,104 @@ fn build(
         if uses_libtest(&listed.cwd, &listed.kind, &listed.binary_name) {
             libtest_programs.insert(name.clone());
         }
-        let call = DriverCall { program: name.clone(), is_side_by_side, has_events: false, tests };
-        let program = driver_of(&listed.binary_path, call, &calls)?;
-        programs.push(BuiltProgram { name, label, program });
+        let call = DriverCall {
+            program: name.clone(),
+            table: String::new(),
+            is_side_by_side,
+            report: Report::Nextest,
+            tests,
+        };
+        let mut program = driver_of(&listed, call, &listings, &test_calls)?;
+        program.variables.insert("NEXTEST_BINARY_ID".into(), label.clone());
+        programs.push(BuiltProgram { name, label, has_doc_tests: false, program });
     }
 
     let goes_on_after_failure = options.goes_on_after_failure();
-    Ok((Build { programs, goes_on_after_failure, scratch: recording.scratch }, libtest_programs))
+    let build = Build { programs, goes_on_after_failure, failures, scratch: recording.scratch };
+    Ok((build, libtest_programs))
 }
 
-/// Returns the program that runs the tests of an executable. `calls` are those with which nextest has listed the tests.
+/// Runs the setup scripts, and returns the call of each test, if the configuration can give a test variables of its own.
+fn record_tests(
+    program: &str,
+    head: &[String],
+    options: &Options,
+    failures: &mut Vec<String>,
+) -> Result<Vec<TestProgram>, String> {
+    let Some(configuration) = options.configuration_for_recording() else { return Ok(Vec::new()) };
+    let recording = Recording::new(Mode::List)?;
+    let path = recording.scratch.path().join("nextest.toml");
+    fs::write(&path, configuration)
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+
+    // With one job, each test has the first slot of its group.
+    let mut nextest = Command::new(program);
+    nextest.args(head).args(["run", "-j1", "--status-level=fail", "--config-file"]).arg(path);
+    nextest.args(without_flags(&options.for_list, &[], &["--config-file"]));
+    let output = run_tool(nextest.envs(RUNNER_VARIABLES.map(|name| (name, recording.hook()))))?;
+
+    if !output.status.success() && output.status.code() != Some(NO_TESTS_RUN) {
+        let report = String::from_utf8_lossy(&output.stderr);
+        if output.status.code() != Some(SETUP_SCRIPT_FAILED) {
+            return Err(format!("{}:\n{}", build_failure("nextest", &output), report.trim_end()));
+        }
+        failures.push(bounded_message(&format!("a setup script of nextest has failed\n{report}")));
+    }
+    recording.programs()
+}
+
+/// Returns the program that runs the tests of an executable. nextest has listed the tests with `listings`, and perhaps started
+/// them with `test_calls`.
 fn driver_of(
-    executable: &Path,
-    call: DriverCall,
-    calls: &[TestProgram],
+    listed: &ListedProgram,
+    mut call: DriverCall,
+    listings: &[TestProgram],
+    test_calls: &[TestProgram],
 ) -> Result<TestProgram, String> {
+    let executable = &listed.binary_path;
     Executable::find(executable)?;
-    let listing = calls.iter().find(|call| call.executable == executable).ok_or_else(|| {
+    let listing = listings.iter().find(|call| call.executable == *executable).ok_or_else(|| {
         format!("nextest has not started {} through the runner of its target", executable.display())
     })?;
 
     let mut variables = listing.variables.clone();
     variables.extend(RUN_VARIABLES.map(|(name, value)| (name.into(), value.into())));
 
-    // Among the outputs of the build, a node finds it wherever it finds the test program.
-    let driver = executable.with_file_name("orrery-sim-nextest");
-    install_driver(&driver)
-        .map_err(|error| format!("cannot write {}: {error}", driver.display()))?;
+    let outputs = executable.parent().unwrap_or(executable);
+    let failure = |error| format!("cannot write to {}: {error}", outputs.display());
+    let driver = driver::install_script(outputs).map_err(failure)?;
+    if !test_calls.is_empty() {
+        let calls = test_calls.iter().filter(|call| call.executable == *executable);
+        call.table = table_of(calls, &variables).install(outputs).map_err(failure)?;
+    }
 
     let directory = listing.directory.clone();
     Ok(TestProgram { executable: driver, arguments: call.arguments(), variables, directory })
 }
 
-fn install_driver(path: &Path) -> io::Result<()> {
-    if fs::read(path).is_ok_and(|present| present == DRIVER.as_bytes()) {
-        return Ok(());
-    }
+/// Returns the variables that each test has beside the common ones.
+fn table_of<'a>(
+    calls: impl Iterator<Item = &'a TestProgram>,
+    common: &BTreeMap<String, String>,
+) -> Table {
+    let is_own = |(name, value): &(&String, &String)| {
+        let describes_run = name.starts_with("NEXTEST") && !GROUP_VARIABLES.contains(&&***name);
+        !describes_run && common.get(*name) != Some(*value)
+    };
 
-    // Another search may be about to run it.
-    let file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
-    fs::write(file.path(), DRIVER)?;
-    #[cfg(unix)]
-    fs::set_permissions(file.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755))?;
-    file.persist(path)?;
-    Ok(())
+    let mut table = Table::default();
+    for call in calls {
+        if let [flag, test, ..] = &call.arguments[..]
+            && flag == "--exact"
+        {
+            table.add(test, &[], call.variables.iter().filter(is_own));
+        }
+    }
+    table
 }
 
-/// Returns the test and its exit code in a line such as `FAIL 101 pool::release`.
-fn failed_test_in(line: &str) -> Option<(&str, u8)> {
+/// Returns the test in a line such as `FAIL 101 pool::release`.
+fn failed_test_in(line: &str) -> Option<&str> {
     let (code, test) = line.strip_prefix("FAIL ")?.split_once(' ')?;
-    Some((test, code.parse().ok()?))
-}
-
-/// Reads the events of libtest, if there are any. As for nextest, only the exit of its process decides on a test.
-struct DriverReader {
-    /// All tests of the program, until they are listed.
-    unlisted: Vec<String>,
-    /// The running tests, each with the result that libtest has reported.
-    results: BTreeMap<String, Option<TestEvent>>,
-}
-
-impl Reader for DriverReader {
-    fn read_line(&mut self, stream: Stream, line: &str, events: &mut Vec<TestEvent>) {
-        self.list(events);
-        if stream == Stream::Stderr {
-            return;
-        }
-
-        let start = line.strip_prefix("START ").map(|test| TestEvent::Begin { test: test.into() });
-        if let Some(event) = start.or_else(|| libtest::event_in(line)) {
-            self.read_event(event, events);
-        } else if let Some((_, test)) = line.rsplit_once("PASS ")
-            && self.results.remove(test).is_some()
-        {
-            events.push(TestEvent::Passed { test: test.into() });
-        } else if let Some((test, code)) =
-            line.rfind("FAIL ").and_then(|at| failed_test_in(&line[at..]))
-        {
-            let message = format!("its process has ended with code {code}");
-            let of_exit = TestEvent::Failed { test: test.into(), message, place: None };
-            events.push(self.results.remove(test).flatten().unwrap_or(of_exit));
-        }
-    }
-
-    fn finish(&mut self, _: &Ending, _: &[Vec<u8>], events: &mut Vec<TestEvent>) {
-        self.list(events);
-    }
-}
-
-impl DriverReader {
-    fn list(&mut self, events: &mut Vec<TestEvent>) {
-        events.extend(self.unlisted.drain(..).map(|test| TestEvent::Listed { test }));
-    }
-
-    fn read_event(&mut self, event: TestEvent, events: &mut Vec<TestEvent>) {
-        match &event {
-            TestEvent::Begin { test } if self.results.len() < MIN_SIDE_BY_SIDE => {
-                self.results.insert(test.clone(), None);
-                events.push(event);
-            }
-            TestEvent::Failed { test, .. } => {
-                if let Some(result) = self.results.get_mut(test) {
-                    *result = Some(event);
-                }
-            }
-            _ => {}
-        }
-    }
+    number_of(code).map(|_| test)
 }

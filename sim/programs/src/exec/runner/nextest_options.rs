@@ -1,6 +1,6 @@
-//! The user's options of `cargo nextest run`, and the parts of its configuration that decide whether tests may run side by side.
+//! The user's options of `cargo nextest run`, and the parts of its configuration that decide how its tests run.
 
-use std::{env, path::PathBuf};
+use std::{env, iter, path::PathBuf};
 
 use toml::{Table, Value};
 
@@ -55,6 +55,8 @@ const COMMON_FLAGS: [&str; 7] = [
 ];
 const DEFAULT_CONFIGURATION: &str = ".config/nextest.toml";
 const MAX_CONFIGURATION_MEBIBYTES: u64 = 16;
+/// The length of a chain of profiles that inherit from each other.
+const MAX_PROFILES: usize = 64;
 
 pub(super) struct Options {
     /// The arguments that choose the tests.
@@ -94,6 +96,17 @@ impl Options {
                 return Err(format!("`cargo nextest run {name}` cannot be simulated: {reason}"));
             }
         }
+
+        // nextest would start the tests through the wrapper, and so on the host.
+        let configuration = self.configuration();
+        let profiles = self.profiles(&configuration);
+        let rules = profiles.iter().filter_map(|profile| profile.get("scripts")?.as_array());
+        if rules.flatten().any(|rule| rule.get("run-wrapper").is_some()) {
+            return Err(
+                "a `run-wrapper` of nextest cannot be simulated; choose a profile without one"
+                    .into(),
+            );
+        }
         Ok(())
     }
 
@@ -102,18 +115,11 @@ impl Options {
             || self.value(&["--max-fail"]) == Some("all")
     }
 
-    /// Returns whether nextest would run any two tests at once. It also reports the parts of the configuration that do not apply.
+    /// Returns whether nextest would run any two tests at once.
     pub(super) fn allows_side_by_side(&self, remark: Remarks<'_>) -> bool {
         let configuration = self.configuration();
-        let name = self.value(&["--profile", "-P"]).map(String::from);
-        let name = name.or(env::var("NEXTEST_PROFILE").ok()).unwrap_or_default();
-        let profile = |name: &str| configuration.get("profile")?.get(name);
-        let profiles = Vec::from_iter([&name, "default"].into_iter().filter_map(profile));
+        let profiles = self.profiles(&configuration);
         let setting = |key: &str| profiles.iter().find_map(|profile| profile.get(key));
-
-        if setting("scripts").is_some() {
-            remark("not checked: nextest's setup and wrapper scripts, which do not run");
-        }
 
         let overrides = profiles.iter().filter_map(|profile| profile.get("overrides")?.as_array());
         let is_limited = |entry: &&Value| {
@@ -131,6 +137,34 @@ impl Options {
             None => setting("test-threads").and_then(Value::as_integer) == Some(1),
         };
         !is_serial && self.value(&["--no-capture", "--nocapture"]).is_none()
+    }
+
+    /// Returns the configuration for a run in which the hook passes each test, if it has setup scripts or groups. It lacks the
+    /// reports, which would claim those passes.
+    pub(super) fn configuration_for_recording(&self) -> Option<String> {
+        let mut configuration = self.configuration();
+        let has_scripts =
+            self.profiles(&configuration).iter().any(|profile| profile.get("scripts").is_some());
+        if !has_scripts && !configuration.contains_key("test-groups") {
+            return None;
+        }
+
+        for (_, profile) in configuration.get_mut("profile")?.as_table_mut()? {
+            profile.as_table_mut()?.remove("junit");
+        }
+        Some(configuration.to_string())
+    }
+
+    /// Returns the chosen profile, and then those from which it inherits.
+    fn profiles<'a>(&self, configuration: &'a Table) -> Vec<&'a Value> {
+        let name = self.value(&["--profile", "-P"]).map(String::from);
+        let name = name.or(env::var("NEXTEST_PROFILE").ok()).unwrap_or_default();
+        let profile = |name: &str| configuration.get("profile")?.get(name);
+
+        // nextest rejects a cycle, but perhaps only after this.
+        let parent = |child: &&Value| profile(child.get("inherits")?.as_str()?);
+        let chain = iter::successors(profile(&name), parent).take(MAX_PROFILES);
+        chain.chain(profile("default")).collect()
     }
 
     fn value(&self, names: &[&str]) -> Option<&str> {

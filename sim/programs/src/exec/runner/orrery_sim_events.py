@@ -5,7 +5,6 @@ It runs in the user's interpreter, which may be as old as Python 3.7.
 
 from __future__ import annotations
 
-import gc
 import os
 import random
 import sys
@@ -36,12 +35,6 @@ def leave_search_path() -> None:
     entries = [entry for entry in os.environ.pop("PYTHONPATH", "").split(":") if entry != SUPPORT_DIRECTORY]
     if any(entries):
         os.environ["PYTHONPATH"] = ":".join(entries)
-
-
-def skip_final_collection() -> None:
-    """Spares the exit its collections of garbage, each of which would visit every object."""
-    if hasattr(gc, "freeze"):
-        gc.freeze()
 
 
 def encodable(text: str) -> str:

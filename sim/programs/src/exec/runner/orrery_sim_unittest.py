@@ -6,9 +6,10 @@ import sys
 import traceback
 import unittest
 from collections.abc import Iterator
+from importlib.util import find_spec
 from typing import Any, NamedTuple
 
-from orrery_sim_events import Run, leave_search_path, skip_final_collection
+from orrery_sim_events import Run, leave_search_path
 
 RUN = Run()
 
@@ -23,20 +24,25 @@ class Result(unittest.TextTestResult):
     """Keeps the outcome of the current test, its subtests and its fixtures."""
 
     outcome: Outcome | None = None
+    # Whether a class or a module is being torn down. A failure of that belongs to none of its tests.
+    is_between_tests = False
 
     def record(self, outcome: Outcome) -> None:
         # The first failure outranks all else, and a pass outranks a skipped subtest.
         if self.outcome is None or self.outcome.event != "failed":
             self.outcome = outcome
 
-    def record_exception(self, error: Any) -> None:
+    def record_exception(self, test: Any, error: Any) -> None:
         kind, value, frames = error
         # A syntax error has its indented source before its message.
         lines = [line for line in traceback.format_exception_only(kind, value) if not line.startswith(" ")]
         first_line = "".join(lines).partition("\n")[0]
         place = RUN.place_in(frames)
         details = "".join(traceback.format_exception(kind, value, frames))
-        self.record(Outcome("failed", f"{first_line}\n{details}", place))
+        if self.is_between_tests:
+            RUN.error(f"{test}: {first_line}\n{details}")
+        else:
+            self.record(Outcome("failed", f"{first_line}\n{details}", place))
 
     def addSuccess(self, test: Any) -> None:
         self.record(Outcome("passed"))
@@ -55,18 +61,18 @@ class Result(unittest.TextTestResult):
         super().addSkip(test, reason)
 
     def addFailure(self, test: Any, err: Any) -> None:
-        self.record_exception(err)
+        self.record_exception(test, err)
         super().addFailure(test, err)
 
     def addError(self, test: Any, err: Any) -> None:
-        self.record_exception(err)
+        self.record_exception(test, err)
         super().addError(test, err)
 
     def addSubTest(self, test: Any, subtest: Any, err: Any) -> None:
         if err is None:
             self.record(Outcome("passed"))
         else:
-            self.record_exception(err)
+            self.record_exception(test, err)
         super().addSubTest(test, subtest, err)
 
 
@@ -138,8 +144,11 @@ def run_cases(cases: list[Case], result: Any) -> None:
         if result.testsRun == started:
             # A class or a module fails to set up only once, and then none of its tests starts.
             of_fixture = result.outcome = result.outcome or of_fixture
-        tear_down(result, test, cases[-1].test if cases else None)
         RUN.end(name, *(result.outcome or Outcome("skipped")))
+
+        result.is_between_tests = True
+        tear_down(result, test, cases[-1].test if cases else None)
+        result.is_between_tests = False
 
 
 class Program(unittest.TestProgram):
@@ -153,13 +162,12 @@ class Program(unittest.TestProgram):
 
         self.failfast = False
         self.test = lambda result: run_cases(cases, result)
-        try:
-            super().runTests()
-        finally:
-            skip_final_collection()
+        super().runTests()
 
 
 if __name__ == "__main__":
     leave_search_path()
+    # A child of multiprocessing imports the main module again, unless that is the `__main__` of a package.
+    sys.modules[__name__].__spec__ = find_spec("unittest.__main__")
     sys.argv[0] = "python -m unittest"
     Program(module=None, testRunner=Runner)

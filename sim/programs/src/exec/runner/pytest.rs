@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{exec::outcome::Ending, host::executable::locate, text::file};
 
-const PLUG_IN: (&str, &str) = ("orrery_sim_pytest.py", include_str!("orrery_sim_pytest.py"));
+const PLUG_IN: [(&str, &str); 2] = [
+    ("orrery_sim_pytest.py", include_str!("orrery_sim_pytest.py")),
+    ("orrery_sim_order.py", include_str!("orrery_sim_order.py")),
+];
 /// The files that may configure pytest, and the text with which each does.
 const CONFIGURATIONS: [(&str, &str); 8] = [
     ("pytest.ini", ""),
@@ -122,7 +125,7 @@ impl Runner for Pytest {
             python::module_option(invocation).map_or(arguments.len(), |option| option.after.len());
         let start = arguments.len() - own;
         arguments.splice(start..start, ["-p".into(), "orrery_sim_pytest".into()]);
-        python::instrument(invocation, selection, arguments, PLUG_IN)
+        python::instrument(invocation, selection, arguments, &PLUG_IN)
     }
 }
 

@@ -97,23 +97,25 @@ pub(super) fn abilities(invocation: &Invocation) -> Abilities {
     }
 }
 
-/// Makes a plug-in importable. `arguments` load it, and `plug_in` has the name and the text of its file.
+/// Makes a plug-in importable. `arguments` load it, and `modules` has the names and the texts of its files.
 pub(super) fn instrument(
     invocation: &Invocation,
     selection: &Selection,
     arguments: Vec<String>,
-    plug_in: (&'static str, &str),
+    modules: &[(&'static str, &str)],
 ) -> Option<Instrumentation> {
     let search_path =
         Variable { name: "PYTHONPATH", value: SUPPORT_DIRECTORY.into(), separator: Some(':') };
+    let mut files = vec![
+        ("orrery_sim_events.py", include_str!("orrery_sim_events.py").into()),
+        ("selection.json", selection.to_json()),
+    ];
+    files.extend(modules.iter().map(|(name, text)| (*name, text.as_bytes().to_vec())));
+
     finds_plug_in(invocation).then(|| Instrumentation {
         arguments,
         variables: vec![search_path],
-        files: vec![
-            (plug_in.0, plug_in.1.into()),
-            ("orrery_sim_events.py", include_str!("orrery_sim_events.py").into()),
-            ("selection.json", selection.to_json()),
-        ],
+        files,
         report_path: None,
         reader: Box::new(PlugInReader),
     })

@@ -49,7 +49,7 @@ struct Parts {
     command: Vec<String>,
 }
 
-pub(super) fn unwrap(command: &[String], _: Remarks<'_>) -> Result<Option<Unwrapped>, String> {
+pub(super) fn unwrap(command: &[String], _: Remarks<'_>) -> Result<Option<Vec<Unwrapped>>, String> {
     let Some(Parts { wrapper, mut command }) = split(command) else { return Ok(None) };
     let tool = excerpt(wrapper.join(" ").as_bytes());
     let is_poetry = Path::new(&wrapper[0]).ends_with("poetry");
@@ -82,7 +82,7 @@ pub(super) fn unwrap(command: &[String], _: Remarks<'_>) -> Result<Option<Unwrap
         variables.insert("PYTHONPATH".into(), directories.join(":"));
         variables.remove("VIRTUAL_ENV");
     }
-    Ok(Some(Unwrapped { command, variables: variables.into_iter().collect() }))
+    Ok(Some(vec![Unwrapped { command, variables: variables.into_iter().collect(), label: None }]))
 }
 
 fn split(words: &[String]) -> Option<Parts> {

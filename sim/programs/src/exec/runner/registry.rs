@@ -10,8 +10,8 @@ use super::{
 
 /// Takes the file name of a program and its arguments, and returns whether they start a runner.
 type Matcher = fn(&str, &[String]) -> bool;
-/// Takes a command, and returns the one that it would start, if it is this wrapper.
-type Wrapper = fn(&[String], Remarks<'_>) -> Result<Option<Unwrapped>, String>;
+/// Takes a command, and returns those that it would start, if it is this wrapper.
+type Wrapper = fn(&[String], Remarks<'_>) -> Result<Option<Vec<Unwrapped>>, String>;
 /// Takes a project's directory, and returns the command that runs its tests, if its files imply this runner.
 type ProjectCommand = fn(&Path) -> Option<Vec<String>>;
 
@@ -29,7 +29,7 @@ fn runners() -> Vec<(Matcher, Arc<dyn Runner>)> {
     vec![
         (cargo::matches, Arc::new(cargo::Cargo::default())),
         (nextest::matches, Arc::new(nextest::Nextest::default())),
-        (go::matches, Arc::new(go::Go)),
+        (go::matches, Arc::new(go::Go::default())),
         (pytest::matches, Arc::new(pytest::Pytest)),
         (unittest::matches, Arc::new(unittest::Unittest)),
         (node::builtin::matches, Arc::new(node::builtin::Builtin)),
@@ -49,11 +49,11 @@ pub(crate) fn runner_of(command: &[String]) -> Option<Arc<dyn Runner>> {
     runners().into_iter().find(|(matches, _)| matches(name, arguments)).map(|(_, runner)| runner)
 }
 
-/// Returns the command that a wrapper on the host would start, if it is a known one.
+/// Returns the commands that a wrapper would start, if it is a known one. Its own work, such as a build, happens now on the host.
 pub(crate) fn unwrap(
     command: &[String],
     remarks: Remarks<'_>,
-) -> Result<Option<Unwrapped>, String> {
+) -> Result<Option<Vec<Unwrapped>>, String> {
     WRAPPERS.iter().find_map(|wrapper| wrapper(command, remarks).transpose()).transpose()
 }
 

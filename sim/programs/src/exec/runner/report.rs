@@ -15,6 +15,12 @@ pub(crate) enum TestEvent {
     Listed {
         test: String,
     },
+    /// The project declares that the test runs after another. The runner keeps that order in a shuffle, and the search adds the
+    /// predecessor to each selection that has the test.
+    Follows {
+        test: String,
+        predecessor: String,
+    },
     /// The test is about to run, with its fixtures. Disturbances start here, so the write must precede the test's first statement.
     Begin {
         test: String,
@@ -61,6 +67,10 @@ impl TestEvent {
             | Self::Skipped { test }
             | Self::Failed { test, .. }
             | Self::Crashed { test, .. } => test.insert_str(0, prefix),
+            Self::Follows { test, predecessor } => {
+                test.insert_str(0, prefix);
+                predecessor.insert_str(0, prefix);
+            }
             Self::Error { .. } => {}
         }
         self

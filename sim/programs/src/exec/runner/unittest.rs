@@ -80,6 +80,6 @@ impl Runner for Unittest {
         let option = python::module_option(invocation)?;
         let module = ["-m".into(), "orrery_sim_unittest".into()];
         let arguments = [option.before, &module, option.after].concat();
-        python::instrument(invocation, selection, arguments, PLUG_IN)
+        python::instrument(invocation, selection, arguments, &[PLUG_IN])
     }
 }

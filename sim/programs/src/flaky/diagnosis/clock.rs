@@ -71,9 +71,9 @@ fn shifted(plan: &Plan, shift: Duration) -> Plan {
     plan.with_times(|time| time + shift)
 }
 
-/// The failure must need its clock. Returns an error with a remark if it only needs the zone.
-pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
-    let condition = |summary: String| Ok(Condition::new(Cause::Clock, summary));
+/// The failure must need its clock.
+pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
+    let condition = |summary: String| Condition::new(Cause::Clock, summary);
 
     let mut without_zone = lab.plan.clone();
     if let Some(zone) = without_zone.clock.zone.take()
@@ -82,7 +82,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
         // The failure may need summer time, or winter time.
         let earlier = lab.plan.with_times(|time| time - DAY * DAYS_AWAY);
         if lab.fails(&shifted(&lab.plan, DAY * DAYS_AWAY)) || lab.fails(&earlier) {
-            return Err(format!("depends on the time zone, and fails in {zone} on ordinary days"));
+            return condition(format!("fails in another time zone, such as {zone}"));
         }
         return condition(format!("fails around the change to summer time, as in {zone}"));
     }

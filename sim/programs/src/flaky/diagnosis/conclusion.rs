@@ -1,44 +1,88 @@
 //! The order of the experiments, and the finding that they lead to.
 
-use harness::low_level::text::{TIED, length};
+use harness::{
+    interrupt,
+    low_level::text::{TIED, length},
+};
 
 use super::{
     clock,
     lab::{Case, Condition, Lab},
-    order, stalls, streams, tracer,
+    margin, order, stalls, streams, tracer,
 };
 use crate::{
-    exec::{Ending, race::is_heading_of_last_stalls},
+    exec::{Ending, race::is_heading_of_last_stalls, runner::interface::Tests},
     flaky::{
         plan::{Plan, Stalls},
-        record::{Failure, Record},
-        report::{Cause, Finding, Period},
+        record::{Failure, Record, WHOLE},
+        report::{Cause, Finding},
         watcher::{Abandoned, Watcher},
     },
     text::with_relative_paths,
 };
+
+/// The number of times that a margin is replaced by a shorter one, at most. Each costs the experiments on another failure.
+const MAX_NARROWINGS: usize = 4;
+/// The draws in which an exit code must stay without any stall, to be taken for that of a check of the entire suite.
+const PART_DRAWS: usize = 3;
 
 pub(in crate::flaky) enum Diagnosis {
     /// The plan repeats the failure.
     Found(Box<Finding>, Box<Plan>),
     /// The failure needs something that no real run of the test has. The text, if any, is worth the user's attention.
     Dismissed(Option<String>),
+    /// Its clock has made steps, and no time was left for a run without them.
+    Unconfirmed,
 }
 
 /// Names the cause of a failure. `failure` is that of the case's failing plan.
 pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis {
+    let (mut finding, mut plan) = match diagnose_plan(case, failure) {
+        Diagnosis::Found(finding, plan) => (finding, plan),
+        other => return other,
+    };
+
+    // The margin so far is that of one plan, and `--tolerate` needs the least of all.
+    for _ in 0..MAX_NARROWINGS {
+        let Some(margin_us) = finding.margin_us.filter(|_| finding.is_done) else { break };
+        let shorter = match margin::find_shorter_delay(case, &plan, margin_us) {
+            Ok(Some(shorter)) => shorter,
+            Ok(None) => break,
+            Err(_) => {
+                finding.is_done = false;
+                break;
+            }
+        };
+
+        match diagnose_plan(Case { failing: &shorter, ..case }, failure) {
+            Diagnosis::Found(other, _) if !other.is_done => finding.is_done = false,
+            Diagnosis::Found(other, its_plan) if other.margin_us < finding.margin_us => {
+                finding = other;
+                plan = its_plan;
+            }
+            _ => break,
+        }
+    }
+    Diagnosis::Found(finding, plan)
+}
+
+fn diagnose_plan(case: Case<'_>, failure: &Failure) -> Diagnosis {
     let is_stepped = !case.failing.clock.steps.is_empty();
     let unexplained = |summary: &str, is_done| {
         let finding = Finding { is_done, ..Finding::of_failure(Cause::Unknown, summary, failure) };
         Diagnosis::Found(Box::new(finding), Box::new(case.failing.clone()))
     };
-    let out_of_time = "no time was left; raise --shrink-time, or search it alone with --test";
+    let out_of_time = if interrupt::received().is_some() {
+        "a signal has ended the search before its experiments"
+    } else {
+        "no time was left; raise --shrink-time, or search it alone with --test"
+    };
 
     // A replay has a cold start, so both the first experiment and the last must have one.
     let cold = Watcher { deadline: None, origin: None, ..case.watcher };
     let mut lab = match first_failing_run(Case { watcher: cold, ..case }) {
         Ok(Some((plan, record))) => Lab::new(case, plan, record),
-        Err(Abandoned::Cancelled) if is_stepped => return unconfirmed(),
+        Err(Abandoned::Cancelled) if is_stepped => return Diagnosis::Unconfirmed,
         _ if is_stepped => return Diagnosis::Dismissed(None),
         Err(Abandoned::Cancelled) => return unexplained(out_of_time, false),
         Ok(None) | Err(Abandoned::Error(_)) => {
@@ -48,9 +92,12 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
             );
         }
     };
-    let confirmed = lab.plan.clone();
     if is_stepped && !clock::confirm(&mut lab) {
-        return if lab.is_cut_short() { unconfirmed() } else { Diagnosis::Dismissed(None) };
+        return if lab.is_cut_short() {
+            Diagnosis::Unconfirmed
+        } else {
+            Diagnosis::Dismissed(None)
+        };
     }
 
     let condition = match find_condition(&mut lab) {
@@ -70,15 +117,11 @@ pub(in crate::flaky) fn diagnose(case: Case<'_>, failure: &Failure) -> Diagnosis
         && lab.record.is_branch
         && cold.run(&lab.plan).is_ok_and(|record| !has_failure(&record))
     {
-        let summary = "its experiments differ from a cold start; search it with --no-prefix-cache";
-        let finding = Finding::of_failure(Cause::Unknown, summary, failure);
-        return Diagnosis::Found(Box::new(finding), Box::new(confirmed));
+        // The snapshot has misled the experiments.
+        let watcher = Watcher { origin: None, ..case.watcher };
+        return diagnose_plan(Case { watcher, ..case }, failure);
     }
     Diagnosis::Found(Box::new(explain(&lab, condition, explained)), Box::new(lab.plan))
-}
-
-fn unconfirmed() -> Diagnosis {
-    Diagnosis::Dismissed(Some("may depend on the clock, but no time was left to confirm that; search it alone with --test".into()))
 }
 
 /// Repeats the failure. The test alone is the cheapest try, and usually suffices.
@@ -96,7 +139,9 @@ fn first_failing_run(case: Case<'_>) -> Result<Option<(Plan, Record)>, Abandoned
 /// Returns an error with a remark if the failure is not flakiness.
 fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
     lab.adopt(lab.plan.with_stalls(Stalls::None));
+    lab.adopt(Plan { disturbs_set_up: false, ..lab.plan.clone() });
     tracer::rule_out(lab)?;
+    rule_out_check_of_suite(lab)?;
     if order::isolate(lab) {
         lab.adopt(lab.plan.with_stalls(Stalls::None));
     }
@@ -108,33 +153,51 @@ fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
         // Two tests that share something also need some order of their threads. The sharing is the cause.
         return Ok(of_order.filter(|_| of_stalls.cause == Cause::Race).unwrap_or(of_stalls));
     }
-    of_order.map_or_else(|| streams::find_condition(lab), Ok)
+    Ok(of_order.unwrap_or_else(|| streams::find_condition(lab)))
+}
+
+/// A check of the entire suite, such as that of its coverage, may fail the exit code of any part.
+fn rule_out_check_of_suite(lab: &mut Lab<'_>) -> Result<(), String> {
+    let tests = &lab.plan.selection.tests;
+    let is_part = *tests != Tests::All && tests != lab.case.survey.tests();
+    let is_exit_code = lab.case.test == WHOLE
+        && lab.record.errors.is_empty()
+        && matches!(lab.record.ending, Ending::Exited(_));
+
+    let plan = lab.plan.clone();
+    if is_part && is_exit_code && plan.stalls == Stalls::None && lab.always_fails(&plan, PART_DRAWS)
+    {
+        return Err(
+            "fails the exit code of a part of the suite, so only runs of all tests check that"
+                .into(),
+        );
+    }
+    Ok(())
 }
 
 /// `explained` is a run of the final plan with a trace, which describes its threads.
 fn explain(lab: &Lab<'_>, condition: Condition, explained: Option<Record>) -> Finding {
-    let failure = lab.victim().failure().expect("the test has failed");
+    let failure = lab.case.failed_in(&lab.record).expect("the test has failed");
     let mut finding = Finding {
         margin_us: condition.margin_us,
         other_tests: condition.other_tests,
         is_done: lab.is_shrunk && !lab.is_cut_short(),
-        ..Finding::of_failure(condition.cause, &condition.summary, failure)
+        ..Finding::of_failure(condition.cause, &condition.summary, &failure)
     };
     if let Some(record) = explained {
         finding.add_threads(record, &lab.plan);
     }
 
-    if let Some(total_us) = finding.margin_us {
+    if let Some(margin_us) = finding.margin_us {
         let stalls = Vec::from_iter(finding.timeline.iter().filter(|period| period.is_stall));
         let longest = stalls.iter().max_by_key(|period| period.end_ns - period.start_ns);
         let thread = longest.map_or("a thread", |period| &period.thread);
 
-        // The stalls of one pause overlap, and the test is late only by their union.
-        let margin_us = total_us.saturating_sub(overlap_ns(&stalls) / 1_000);
-        let subject = if margin_us < total_us { "the machine" } else { thread };
+        // A pause stalls several threads at once.
+        let overlaps = stalls.windows(2).any(|pair| pair[1].start_ns < pair[0].end_ns);
+        let subject = if overlaps { "the machine" } else { thread };
         let bound = if finding.is_done { "" } else { ", or less" };
         finding.summary = format!("fails if {subject} is {} late{bound}", rounded(margin_us));
-        finding.margin_us = Some(margin_us);
 
         // Short stalls may only lead up to the long one, which a short screen must show first.
         let longest = longest.map(|period| length((period.end_ns - period.start_ns) / 1_000));
@@ -144,17 +207,6 @@ fn explain(lab: &Lab<'_>, condition: Condition, explained: Option<Record>) -> Fi
         finding.details.rotate_left(position.unwrap_or(0));
     }
     finding
-}
-
-/// Returns the sum of some periods, less their union. They must be in the order of their starts.
-fn overlap_ns(periods: &[&Period]) -> u64 {
-    let mut covered_until = 0;
-    let mut overlap = 0;
-    for period in periods {
-        overlap += period.end_ns.min(covered_until).saturating_sub(period.start_ns);
-        covered_until = covered_until.max(period.end_ns);
-    }
-    overlap
 }
 
 /// Formats a margin with the two digits to which it is known.

@@ -2,15 +2,16 @@
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use harness::Date;
 
 use crate::flaky::{
     plan::{Plan, derive},
-    record::{Record, TestRun},
+    record::{Failure, Record, TestRun},
     report::Cause,
+    survey::Survey,
     watcher::{Abandoned, Watcher},
 };
 
@@ -18,10 +19,14 @@ use crate::flaky::{
 #[derive(Clone, Copy)]
 pub(in crate::flaky) struct Case<'a> {
     pub(in crate::flaky) watcher: Watcher<'a>,
+    pub(in crate::flaky) survey: &'a Survey,
     pub(in crate::flaky) test: &'a str,
+    /// Whether a run can have only this test. That is not so if it needs an earlier one.
+    pub(in crate::flaky) can_run_alone: bool,
     pub(in crate::flaky) identity: &'a str,
     pub(in crate::flaky) failing: &'a Plan,
     pub(in crate::flaky) passing: &'a Plan,
+    pub(in crate::flaky) tolerance: Option<Duration>,
     pub(in crate::flaky) date: Date,
     pub(in crate::flaky) jobs: usize,
     pub(in crate::flaky) deadline: Instant,
@@ -54,12 +59,9 @@ pub(super) struct Lab<'a> {
 }
 
 impl Case<'_> {
-    /// Returns the run of the test in a record, if that has this failure.
-    pub(super) fn failed_in<'r>(&self, record: &'r Record) -> Option<&'r TestRun> {
-        let has_failure = |test: &&TestRun| {
-            test.failure().is_some_and(|failure| failure.identity() == self.identity)
-        };
-        record.test(self.test).filter(has_failure)
+    /// Returns this failure as a run has had it, if it has.
+    pub(super) fn failed_in(&self, record: &Record) -> Option<Failure> {
+        record.failure_of(self.test, self.identity)
     }
 
     pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
@@ -75,7 +77,7 @@ impl<'a> Lab<'a> {
 
     /// Returns the failing run of the test.
     pub(super) fn victim(&self) -> &TestRun {
-        self.case.failed_in(&self.record).expect("only a failing run is adopted")
+        self.record.test(self.case.test).expect("only a failing run is adopted")
     }
 
     pub(super) fn is_cut_short(&self) -> bool {

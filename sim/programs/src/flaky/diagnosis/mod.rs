@@ -9,10 +9,12 @@
 //! 3. [`order`] drops the other tests, as far as the failure allows.
 //! 4. [`stalls`] shrinks the stalls, if it needs any. Their least length separates a race from a wait.
 //! 5. Otherwise [`streams`] compares the clock, the random numbers and the order of threads.
+//! 6. [`margin`] seeks the failure of a wait with shorter delays. If it finds one, the steps start again.
 
 mod clock;
 mod conclusion;
 mod lab;
+mod margin;
 mod order;
 mod stalls;
 mod streams;

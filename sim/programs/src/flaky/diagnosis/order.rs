@@ -12,7 +12,7 @@ use crate::{
     exec::runner::interface::{Order, Selection, Tests},
     flaky::{
         plan::{Plan, Stalls},
-        record::{Record, WHOLE},
+        record::Record,
         report::Cause,
     },
 };
@@ -35,10 +35,9 @@ const MAX_NAMED_TESTS: usize = 3;
 
 /// Returns a plan with only the test of a case, if its runner can do that.
 pub(super) fn alone(case: Case<'_>, plan: &Plan) -> Option<Plan> {
-    let can_select = case.watcher.subject.abilities.selects && case.test != WHOLE;
     let selection =
         Selection { tests: Tests::Only(vec![case.test.into()]), ..Selection::default() };
-    can_select.then(|| plan.with_selection(selection))
+    case.can_run_alone.then(|| plan.with_selection(selection))
 }
 
 fn has_others(record: &Record) -> bool {
@@ -49,6 +48,15 @@ fn has_others(record: &Record) -> bool {
         })
         .count()
         > 1
+}
+
+/// Returns whether another test has run at the same time as the victim.
+fn has_overlap(lab: &Lab<'_>) -> bool {
+    let victim = lab.victim();
+    let mut others = lab.record.single_tests().filter(|test| test.name != victim.name);
+    others.any(|test| {
+        test.uptimes.start < victim.uptimes.end && victim.uptimes.start < test.uptimes.end
+    })
 }
 
 /// Returns the tests that have ended before one has begun.
@@ -104,6 +112,11 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Option<Condition> {
         if !lab.adopt(lab.plan.with_selection(serial)) {
             return Some(find_partner(lab));
         }
+    }
+
+    // Go's parallel tests overlap in any plan.
+    if lab.case.can_run_alone && has_overlap(lab) {
+        return Some(find_partner(lab));
     }
     lab.adopt(
         lab.plan.with_selection(Selection { order: Order::Given, ..lab.plan.selection.clone() }),

@@ -21,6 +21,8 @@ use crate::{
 const MAX_RACE_STALL: Duration = Duration::from_millis(1);
 /// A bisection ends once its bounds differ by this fraction, which fixes two digits.
 const PRECISION_DIVISOR: u64 = 100;
+/// The number of stalls that are tried in place of all others.
+const MAX_MERGES: usize = 4;
 
 fn plan_of(plan: &Plan, candidate: &Candidate) -> Plan {
     plan.with_seeds(candidate.seed as u32, plan.entropy)
@@ -72,20 +74,43 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
         );
     }
 
+    let mut margin_us = find_least_cap(lab, &stalls, race_us);
+    if let Some(single) = merge(lab, &capped(&stalls, margin_us), margin_us) {
+        margin_us = find_least_cap(lab, &[single], race_us);
+    }
+    Condition { margin_us: Some(margin_us), ..Condition::new(Cause::Wait, "") }
+}
+
+/// Adopts the shortest length to which some stalls can be cut, and returns that. They must pass if cut to `passing_us`.
+///
+/// That length is the margin, and not their sum: some may only lead up to the one that outlasts a timer.
+fn find_least_cap(lab: &mut Lab<'_>, stalls: &[Stall], mut passing_us: u64) -> u64 {
     // Margins range over three orders of magnitude, so the bisection takes the geometric mean.
-    let mut passing_us = race_us;
-    let mut failing_us = stalls.iter().map(|stall| stall.length_us).max().unwrap_or(race_us);
-    while failing_us - passing_us > failing_us / PRECISION_DIVISOR && !lab.is_cut_short() {
+    let mut failing_us = stalls.iter().map(|stall| stall.length_us).max().unwrap_or(passing_us);
+    while failing_us.saturating_sub(passing_us) > failing_us / PRECISION_DIVISOR
+        && !lab.is_cut_short()
+    {
         let cap_us = (passing_us * failing_us).isqrt();
-        if with_cap(lab, cap_us) {
+        if lab.adopt(lab.plan.with_stalls(Stalls::Listed(capped(stalls, cap_us)))) {
             failing_us = cap_us;
         } else {
             passing_us = cap_us;
         }
     }
+    failing_us
+}
 
-    let margin_us = capped(&stalls, failing_us).iter().map(|stall| stall.length_us).sum();
-    Condition { margin_us: Some(margin_us), ..Condition::new(Cause::Wait, "") }
+/// Adopts one stall in place of several long ones whose lengths add up, as the pauses of a slow machine do. Returns that.
+fn merge(lab: &mut Lab<'_>, stalls: &[Stall], cap_us: u64) -> Option<Stall> {
+    let long: Vec<_> = stalls.iter().filter(|stall| stall.length_us == cap_us).collect();
+    if long.len() < 2 {
+        return None;
+    }
+
+    let length_us = stalls.iter().map(|stall| stall.length_us).sum();
+    let mut singles =
+        long.into_iter().take(MAX_MERGES).map(|stall| Stall { length_us, ..stall.clone() });
+    singles.find(|single| lab.adopt(lab.plan.with_stalls(Stalls::Listed(vec![single.clone()]))))
 }
 
 /// Adopts the fewest stalls that have the failure, and returns them.

@@ -24,7 +24,7 @@ fn losses(lab: &mut Lab<'_>, stream: Stream, draws: usize, enough: usize) -> usi
     (0..draws).filter(is_lost).take(enough).count()
 }
 
-pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
+pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
     let mut needed = Vec::new();
     for stream in STREAMS {
         let returned = lab.plan.with_stream_of(stream, lab.case.passing);
@@ -44,10 +44,10 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
     // a runtime's scheduler. So the order of threads is the cause only if its influence is much the stronger.
     let is_random = match needed[..] {
         [] => {
-            return Ok(Condition::new(
+            return Condition::new(
                 Cause::Unknown,
                 "fails in most runs, and no experiment has shown why",
-            ));
+            );
         }
         [stream] => stream == Stream::Entropy,
         _ => {
@@ -55,9 +55,9 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
                 > losses(lab, Stream::Threads, COMPARING_DRAWS, COMPARING_DRAWS)
         }
     };
-    Ok(if is_random {
+    if is_random {
         Condition::new(Cause::Random, "fails with some random numbers or hash seeds")
     } else {
         Condition::new(Cause::Race, "needs no stall, only some order of threads")
-    })
+    }
 }

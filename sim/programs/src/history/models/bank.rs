@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use harness::workload::{Anomaly, Bank, BankRequest, BankResponse, Workload as _};
 
-use super::interface::{Context, Model, Recorded, UNCHECKED, named_request};
+use super::interface::{Context, Effect, Model, Recorded, UNCHECKED, named_request};
 use crate::history::{operation::Invocation, symbols::Symbols, syntax::Datum};
 
 impl Model for Bank {
@@ -72,6 +72,13 @@ impl Model for Bank {
             .push("transfers that are lost or repeated as a whole, which keep the total".into());
 
         self.clone().accounts(accounts.len() as u64).total(total).check_history(history)
+    }
+
+    fn effect(request: &BankRequest) -> Effect {
+        match request {
+            BankRequest::Read => Effect::Reads,
+            _ => Effect::Writes,
+        }
     }
 
     fn describe_request(request: &BankRequest) -> String {

@@ -10,7 +10,7 @@ use harness::{
 };
 
 use super::interface::{
-    Context, Model, Recorded, UNCHECKED, boolean, named_request, named_response,
+    Context, Effect, Model, Recorded, UNCHECKED, boolean, named_request, named_response,
 };
 use crate::history::{
     operation::Invocation,
@@ -66,9 +66,18 @@ impl Model for Set {
                 }
             }
         }
-        check_with_final_reads(history, &SetRequest::Read, context, |history| {
+
+        let needs_final_read = context.options.choice.stale_reads != Some(false);
+        check_with_final_reads(history, &SetRequest::Read, needs_final_read, context, |history| {
             self.check_history(history)
         })
+    }
+
+    fn effect(request: &SetRequest) -> Effect {
+        match request {
+            SetRequest::Read => Effect::Reads,
+            _ => Effect::Writes,
+        }
     }
 
     fn describe_request(request: &SetRequest) -> String {
@@ -120,9 +129,16 @@ impl Model for Log {
         history: &mut [Recorded<Self>],
         context: &mut Context<'_>,
     ) -> Result<(), Anomaly> {
-        check_with_final_reads(history, &LogRequest::Read, context, |history| {
+        check_with_final_reads(history, &LogRequest::Read, true, context, |history| {
             self.check_history(history)
         })
+    }
+
+    fn effect(request: &LogRequest) -> Effect {
+        match request {
+            LogRequest::Read => Effect::Reads,
+            _ => Effect::Writes,
+        }
     }
 
     fn describe_request(request: &LogRequest) -> String {
@@ -134,10 +150,12 @@ impl Model for Log {
     }
 }
 
-/// Runs a check that finds lost writes only by final reads, and reports the writes that none covers.
+/// Runs a check that finds lost writes only by final reads, and reports the writes that none covers. If that is all of
+/// them, there is no verdict, unless other reads find lost writes too.
 fn check_with_final_reads<A: PartialEq, R>(
     history: &mut [RecordedOperation<A, R>],
     read: &A,
+    needs_final_read: bool,
     context: &mut Context<'_>,
     check: impl Fn(&[RecordedOperation<A, R>]) -> Result<(), Anomaly>,
 ) -> Result<(), Anomaly> {
@@ -165,10 +183,15 @@ fn check_with_final_reads<A: PartialEq, R>(
         )
         .with_operations([last]));
     }
-    context.remarks.not_checked.push(match covered_until {
-        None => "lost writes, because no successful read is marked as final".into(),
-        Some(_) => format!("the loss of {writes} that the final read does not follow"),
-    });
+    if needs_final_read && uncovered == succeeded().filter(|op| op.action != *read).count() {
+        return Err(Anomaly::new(
+            UNCHECKED,
+            format!(
+                "no final read follows a write, so {writes} may be lost; mark a read after the last as `final`"
+            ),
+        ));
+    }
+    context.remarks.not_checked.push(format!("the loss of {writes} that no final read follows"));
     Ok(())
 }
 
@@ -194,6 +217,10 @@ impl Model for UniqueIds {
 
     fn check(&self, history: &mut [Recorded<Self>], _: &mut Context<'_>) -> Result<(), Anomaly> {
         self.check_history(history)
+    }
+
+    fn effect(_: &GenerateId) -> Effect {
+        Effect::ReadsAndWrites
     }
 
     fn describe_request(request: &GenerateId) -> String {

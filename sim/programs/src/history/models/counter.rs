@@ -4,7 +4,7 @@ use harness::{Random, Spec, low_level::history::AUDITOR, workload::Anomaly};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    interface::{Context, LINEARIZABILITY, Model, Recorded, UNCHECKED},
+    interface::{Context, Effect, LINEARIZABILITY, Model, Recorded, UNCHECKED},
     search::{Indexed, entries, search},
 };
 use crate::history::{
@@ -106,6 +106,14 @@ impl Model for Counter {
 
         self.check_bounds(&entries)?;
         search(self, &entries, context.options)
+    }
+
+    fn effect(request: &Request) -> Effect {
+        match request {
+            Request::Read => Effect::Reads,
+            Request::Add(_) => Effect::Writes,
+            Request::Increment => Effect::ReadsAndWrites,
+        }
     }
 
     fn describe_request(request: &Request) -> String {

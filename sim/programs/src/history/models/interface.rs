@@ -30,6 +30,16 @@ pub(in crate::history) struct Context<'a> {
     pub(in crate::history) remarks: Remarks,
 }
 
+/// The relation of a request to the state of the system.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::history) enum Effect {
+    Reads,
+    /// Its result shows nothing of the state.
+    Writes,
+    /// It may change the state, and its result depends on that.
+    ReadsAndWrites,
+}
+
 /// A workload whose keys and values are symbols, in its descriptions too.
 pub(in crate::history) trait Model {
     type Request;
@@ -53,6 +63,8 @@ pub(in crate::history) trait Model {
         history: &mut [Recorded<Self>],
         context: &mut Context<'_>,
     ) -> Result<(), Anomaly>;
+
+    fn effect(request: &Self::Request) -> Effect;
 
     fn describe_request(request: &Self::Request) -> String;
 

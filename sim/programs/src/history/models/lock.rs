@@ -4,7 +4,7 @@ use harness::{Random, Spec, specs::LockRequest, workload::Anomaly};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    interface::{Context, Model, Recorded, boolean, named_request},
+    interface::{Context, Effect, Model, Recorded, boolean, named_request},
     search::{entries, search},
 };
 use crate::{
@@ -47,6 +47,13 @@ impl Model for Lock {
         context: &mut Context<'_>,
     ) -> Result<(), Anomaly> {
         search(self, &entries(history), context.options)
+    }
+
+    fn effect(request: &LockRequest) -> Effect {
+        match request {
+            LockRequest::Holder => Effect::Reads,
+            _ => Effect::ReadsAndWrites,
+        }
     }
 
     fn describe_request(request: &LockRequest) -> String {
@@ -105,6 +112,10 @@ impl Model for Mutex {
         context: &mut Context<'_>,
     ) -> Result<(), Anomaly> {
         search(self, &entries(history), context.options)
+    }
+
+    fn effect(_: &MutexRequest) -> Effect {
+        Effect::ReadsAndWrites
     }
 
     fn describe_request(request: &MutexRequest) -> String {

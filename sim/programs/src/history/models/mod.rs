@@ -14,7 +14,7 @@ mod transactions;
 
 pub(super) use self::{
     counter::Counter,
-    interface::{Context, Model, NO_VERDICT, Recorded},
+    interface::{Context, Effect, Model, NO_VERDICT, Recorded},
     lock::Mutex,
     register::Register,
     strings::Strings,

@@ -15,7 +15,7 @@ use harness::{Random, Spec, workload::Anomaly};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    interface::{Context, Model, Recorded},
+    interface::{Context, Effect, Model, Recorded},
     search::{entries, search},
 };
 use crate::{
@@ -196,6 +196,13 @@ impl Model for Strings {
             initial.append(symbol);
         }
         search(&initial, &entries::<Self>(history), context.options)
+    }
+
+    fn effect(request: &Request) -> Effect {
+        match request.action {
+            Action::Get => Effect::Reads,
+            Action::Put(_) | Action::Append(_) => Effect::Writes,
+        }
     }
 
     fn describe_request(Request { key, action }: &Request) -> String {

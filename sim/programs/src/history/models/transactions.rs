@@ -8,7 +8,7 @@ use harness::{
     },
 };
 
-use super::interface::{Context, Model, Recorded, named_request, named_response};
+use super::interface::{Context, Effect, Model, Recorded, named_request, named_response};
 use crate::history::{
     operation::Invocation,
     symbols::{NIL, Symbols},
@@ -54,6 +54,14 @@ fn results<'a, A>(
     Ok(accesses.iter().zip(items))
 }
 
+fn effect_of<A>(accesses: &[A], is_read: fn(&A) -> bool) -> Effect {
+    match accesses.iter().filter(|access| is_read(access)).count() {
+        0 => Effect::Writes,
+        reads if reads == accesses.len() => Effect::Reads,
+        _ => Effect::ReadsAndWrites,
+    }
+}
+
 impl Model for Transactions {
     type Request = Transaction;
     type Response = Vec<Vec<u64>>;
@@ -84,6 +92,10 @@ impl Model for Transactions {
 
     fn check(&self, history: &mut [Recorded<Self>], _: &mut Context<'_>) -> Result<(), Anomaly> {
         self.check_history(history)
+    }
+
+    fn effect(request: &Transaction) -> Effect {
+        effect_of(&request.0, |access| matches!(access, Access::Read(_)))
     }
 
     fn describe_request(request: &Transaction) -> String {
@@ -141,6 +153,10 @@ impl Model for RegisterTransactions {
             context.remarks.not_checked.push(gap);
         }
         Ok(())
+    }
+
+    fn effect(request: &RegisterTransaction) -> Effect {
+        effect_of(&request.accesses, |access| matches!(access, RegisterAccess::Read(_)))
     }
 
     fn describe_request(request: &RegisterTransaction) -> String {

@@ -250,7 +250,7 @@ impl Cursor {
 
                 let has_progressed = match (leg, &arrival) {
                     (Leg::End, _) => arrival.is_none(),
-                    (_, None) => return Err(Halt::divergence()),
+                    (_, None) => return Err(Halt::Diverged),
                     (_, Some(arrival)) => goal.is_none_or(|goal| arrival.meets(goal)),
                 };
                 remaining -= u64::from(has_progressed);

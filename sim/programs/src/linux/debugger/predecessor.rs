@@ -136,7 +136,7 @@ impl Search<'_> {
         while instructions.len() < max_steps {
             self.cursor.check_interrupt()?;
             match (self.cursor.step(self.goal.as_slice())?, self.goal) {
-                (None, Some(_)) => return Err(Halt::divergence()),
+                (None, Some(_)) => return Err(Halt::Diverged),
                 (Some(arrival), goal) if !goal.is_some_and(|goal| arrival.meets(goal)) => {
                     instructions.push(arrival.instruction);
                 }

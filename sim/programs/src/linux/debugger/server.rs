@@ -54,7 +54,7 @@ impl From<Halt> for Failure {
     fn from(halt: Halt) -> Self {
         match halt {
             Halt::Interrupted(_) => Self::Disconnection,
-            Halt::Failed(error) => Self::Error(error),
+            Halt::Diverged | Halt::Failed(_) => Self::Error(halt.to_string()),
         }
     }
 }
@@ -80,13 +80,17 @@ fn signal_of(number: i32) -> Signal {
 pub(super) fn serve(debuggee: &mut Debuggee<'_>, connection: Connection) -> Result<(), String> {
     let interrupts = connection.clone();
     debuggee.history.cursor.interrupt = Rc::new(move || interrupts.is_interrupted());
-    let result = Server { debuggee, connection, unreported: Vec::new() }.run();
+    let mut server = Server { debuggee, connection, unreported: Vec::new(), has_diverged: false };
+    let result = server.run();
+    let has_diverged = server.has_diverged;
 
     // That closes the connection.
+    drop(server);
     debuggee.history.cursor.interrupt = Rc::new(|| false);
     match result {
-        Ok(()) | Err(Failure::Disconnection) => Ok(()),
         Err(Failure::Error(error)) => Err(error),
+        _ if has_diverged => Err(Halt::Diverged.to_string()),
+        Ok(()) | Err(Failure::Disconnection) => Ok(()),
     }
 }
 
@@ -95,6 +99,8 @@ struct Server<'a, 'b> {
     connection: Connection,
     /// The further watchpoints whose bytes have changed at the latest stop, with its movement. A stop can name only one.
     unreported: Vec<(Movement, Stop)>,
+    /// Whether a movement has left the recorded run. The user can go on before that point, but the session ends with an error.
+    has_diverged: bool,
 }
 
 impl Server<'_, '_> {
@@ -141,12 +147,19 @@ impl Server<'_, '_> {
         loop {
             let packet = self.connection.read_packet().map_err(invalid_input)?;
             let packet = packet.ok_or(Failure::Disconnection)?;
-            let Some(arguments) = packet.strip_prefix(b"$qGetTLSAddr:") else { return Ok(packet) };
+            let reply = if let Some(arguments) = packet.strip_prefix(b"$qGetTLSAddr:") {
+                let address = self.thread_local_address(&String::from_utf8_lossy(arguments));
+                address.map_or("E01".into(), |address| format!("{address:x}"))
+            } else if packet.starts_with(b"$Z3,") {
+                // x86 traps reads only together with writes. If a read watchpoint is unsupported, which an empty reply means, gdb
+                // watches all accesses, and skips those that change the value.
+                String::new()
+            } else {
+                return Ok(packet);
+            };
 
-            let address = self.thread_local_address(&String::from_utf8_lossy(arguments));
             self.connection.acknowledge()?;
-            self.connection
-                .send(&address.map_or("E01".into(), |address| format!("{address:x}")))?;
+            self.connection.send(&reply)?;
         }
     }
 
@@ -215,8 +228,9 @@ impl Server<'_, '_> {
                 return Err(Failure::Disconnection);
             }
             Halt::Interrupted(_) => Signal::SIGINT,
-            Halt::Failed(error) => {
-                self.connection.print(&format!("orrery-sim: error: {error}"))?;
+            Halt::Diverged | Halt::Failed(_) => {
+                self.has_diverged |= matches!(halt, Halt::Diverged);
+                self.connection.print(&format!("orrery-sim: error: {halt}"))?;
                 Signal::SIGZERO
             }
         };

@@ -2,12 +2,12 @@
 
 use std::{
     env, fs,
-    io::{self, ErrorKind},
+    io::{self, ErrorKind, Write as _},
     net::{Ipv4Addr, TcpListener},
-    os::unix::net::UnixListener,
+    os::unix::{net::UnixListener, process::CommandExt as _},
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::Path,
-    process::{self, Child, Command},
+    process::{self, Child, Command, Stdio},
     thread,
     time::Duration,
 };
@@ -93,10 +93,7 @@ pub(crate) fn debug(
 /// Plays the recording up to the first moment of the session, and describes that.
 fn prepare(choice: Choice, request: &DebugRequest) -> Result<Debuggee<'_>, String> {
     let Choice { node, cursor, moment, occasion } = choice;
-    let failure = |halt| match halt {
-        Halt::Failed(error) => error,
-        Halt::Interrupted(_) => unreachable!("no debugger is connected"),
-    };
+    let failure = |halt: Halt| halt.to_string();
 
     remark("replaying the process for the debugger");
     let mut history = History::new(cursor);
@@ -167,6 +164,32 @@ fn handle_signals(directory: &Path, gdb: Option<&Child>) -> io::Result<Handle> {
     Ok(handle)
 }
 
+/// A shell that ends gdb and removes the session's directory if this process is killed. It learns of that by the end of its input.
+struct Watchdog(Child);
+
+impl Watchdog {
+    fn start(directory: &Path) -> io::Result<Self> {
+        let mut command = Command::new("/bin/sh");
+        command
+            .args(["-c", r#"read -r gdb; read -r end; kill "$gdb"; rm -rf "$0""#])
+            .arg(directory);
+
+        // In a group of its own, it gets no Ctrl-C from the terminal.
+        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.spawn().map(Self)
+    }
+
+    fn watch(&mut self, gdb: &Child) -> io::Result<()> {
+        writeln!(self.0.stdin.as_mut().expect("its input is a pipe"), "{}", gdb.id())
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
 fn serve_port(debuggee: &mut Debuggee<'_>, port: u16) -> Result<(), String> {
     let listener = listen(port)?;
     let failure = |error: io::Error| format!("--gdb: cannot accept a connection: {error}");
@@ -189,7 +212,9 @@ fn serve_gdb(debuggee: &mut Debuggee<'_>) -> Result<(), String> {
     let listener = UnixListener::bind(&path).map_err(failure)?;
 
     remark("`monitor help` lists further commands");
+    let mut watchdog = Watchdog::start(debuggee.directory.path()).map_err(failure)?;
     let mut gdb = unbound(|| gdb_command(&debuggee.executable, &path).spawn()).map_err(failure)?;
+    watchdog.watch(&gdb).map_err(failure)?;
     let signals = handle_signals(debuggee.directory.path(), Some(&gdb)).map_err(failure)?;
 
     let result = match accept(&listener, &mut gdb).map_err(failure) {

@@ -41,6 +41,8 @@ const MAX_BUFFERED_BYTES: usize = 1 << 20;
 const MAX_CORES: usize = 8;
 /// The output that is kept from the start of a crash report. It holds several lines of the greatest length.
 const MAX_CRASH_REPORT_BYTES: usize = 16 << 10;
+/// The number of distinct refusals, and of distinct limits, that a command reports for one test. It may scan ports, or make names up.
+const MAX_CAUSES: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct Recorder {
@@ -57,6 +59,11 @@ pub(crate) struct Recorder {
     gaps: BTreeSet<String>,
     /// The first limit that has made a call fail.
     reached_limit: Option<String>,
+    /// The refusals and the limits that a command has reported since a test has last begun or ended.
+    refusals: BTreeSet<String>,
+    /// The ports that have refused a connection, each with the text of that.
+    closed_ports: BTreeSet<(u16, String)>,
+    limits: BTreeSet<String>,
     step: Step,
     /// The commands that run beside the program, by their first processes.
     commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
@@ -284,10 +291,20 @@ impl Recorder {
         self.step.cut_sdk_line.get_or_insert(start);
     }
 
-    /// Reports a write to one of the node's own files, if it is meant for the SDKs' file.
+    /// Ends the run without a verdict, because assertions that the user has asked for would not be checked.
+    pub(crate) fn lose_assertions(&mut self, cause: impl Display) {
+        let remedy =
+            "Let it write them to the file that ANTITHESIS_SDK_LOCAL_OUTPUT names at its start";
+        self.stop(
+            CONFIGURATION,
+            format!("{cause}, so its assertions would not be checked. {remedy}"),
+        );
+    }
+
+    /// Rejects a write to one of the node's own files, if it is meant for the SDKs' file.
     pub(crate) fn check_for_assertion(&mut self, bytes: &[u8]) {
         if self.accepts_assertions && begins_with_message(bytes) {
-            self.report(format!("writes assertions to a file other than {SDK_FILE}"));
+            self.lose_assertions(format_args!("writes to a file other than {SDK_FILE}"));
         }
     }
 
@@ -335,11 +352,51 @@ impl Recorder {
         what: impl Display,
         error: Errno,
     ) -> Result<T, Errno> {
+        self.reach_limit(format!("was refused {what}. {NO_REMEDY}"));
+        self.refuse(what, error)
+    }
+
+    /// Notes that a limit of the simulation has changed the run, so that a later failure is not a verdict.
+    pub(crate) fn reach_limit(&mut self, what: String) {
+        if self.is_command && is_new_cause(&mut self.limits, &what) {
+            self.emit(Event::Limit(format!("the program {what}")));
+        }
         if self.reached_limit.is_none() {
-            self.reached_limit = Some(format!("was refused {what}. {NO_REMEDY}"));
+            self.reached_limit = Some(what);
             self.step.reached_limit.clone_from(&self.reached_limit);
         }
-        self.refuse(what, error)
+    }
+
+    /// Notes that a command has not reached a server, which may run beside the simulation. `what` is the start of a sentence,
+    /// and `port` is one of its own machine.
+    pub(crate) fn miss_server(&mut self, what: impl Display, port: Option<u16>) {
+        if !self.is_command {
+            return;
+        }
+
+        let refusal = format!(
+            "{what}: the tests run on a simulated machine without the host's network, so they must start that server themselves"
+        );
+        if is_new_cause(&mut self.refusals, &refusal) {
+            self.closed_ports.extend(port.map(|port| (port, refusal.clone())));
+            self.emit(Event::Refusal(refusal));
+        }
+    }
+
+    /// Takes back the refusals of a port on which a server has begun to listen.
+    pub(crate) fn open_port(&mut self, port: u16) {
+        let refusals: Vec<_> =
+            self.closed_ports.extract_if(.., |(closed, _)| *closed == port).collect();
+        for (_, refusal) in refusals {
+            self.refusals.remove(&refusal);
+            self.emit(Event::Retraction(refusal));
+        }
+    }
+
+    /// Lets each refusal and each limit be reported again, because it may also explain the failure of the next test.
+    pub(crate) fn forget_causes(&mut self) {
+        self.refusals.clear();
+        self.limits.clear();
     }
 
     fn stop(&mut self, property: &'static str, what: String) {
@@ -373,6 +430,10 @@ impl Recorder {
             errno_of(error)
         })
     }
+}
+
+fn is_new_cause(known: &mut BTreeSet<String>, cause: &str) -> bool {
+    known.len() < MAX_CAUSES && known.insert(cause.into())
 }
 
 fn signal_name(number: c_int) -> &'static str {

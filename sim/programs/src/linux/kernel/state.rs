@@ -108,6 +108,8 @@ pub(crate) struct Kernel {
     pub(crate) recorder: Recorder,
     /// Only a command whose single tests are followed has this.
     pub(crate) watch: Option<Watch>,
+    /// Whether it has passed the point from which its processes may be copies of a snapshot, which no cold run confirms.
+    pub(crate) has_branched: bool,
     /// By process.
     pub(crate) jvms: BTreeMap<Id, TracedJvm>,
     /// The threads of Java that run the user's code, after a hang has ended the run.
@@ -166,6 +168,7 @@ impl Kernel {
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
             watch: None,
+            has_branched: false,
             jvms: BTreeMap::new(),
             dumped_threads: BTreeMap::new(),
             last_number: 0,

@@ -13,6 +13,7 @@ use std::{
 use harness::guest::{HostReads, PrefixCache};
 use libc::{S_IFDIR, S_IFLNK, S_IFMT, S_IFREG, c_int, mode_t};
 
+use super::host_limits::check_io_shortage;
 use crate::{
     host::{
         aliases::{ALIAS_DIRECTORY, Aliases, PROJECT},
@@ -141,12 +142,14 @@ impl HostFiles {
         if self.is_hidden(path) {
             return Err(io::Error::from_raw_os_error(libc::ENOENT));
         }
-        Ok(self.describe(path, &std::fs::symlink_metadata(self.aliases.real(path))?))
+        let metadata = std::fs::symlink_metadata(self.aliases.real(path));
+        Ok(self.describe(path, &metadata.inspect_err(check_io_shortage)?))
     }
 
     fn read_link(&self, path: &str) -> Option<String> {
         self.aliases.link_target(path).or_else(|| {
-            let target = std::fs::read_link(self.aliases.real(path)).ok()?;
+            let target =
+                std::fs::read_link(self.aliases.real(path)).inspect_err(check_io_shortage).ok()?;
             Some(self.aliases.shown(target.to_str()?))
         })
     }
@@ -222,7 +225,8 @@ impl HostFiles {
 
         self.record_lookup(Lookup::Listing, path);
         let directory = path.trim_end_matches('/');
-        let entries = std::fs::read_dir(self.aliases.real(path))?.flatten();
+        let entries =
+            std::fs::read_dir(self.aliases.real(path)).inspect_err(check_io_shortage)?.flatten();
         let names: Vec<_> = entries
             .filter(|entry| !self.aliases.is_unlisted(&entry.path()))
             .filter_map(|entry| entry.file_name().into_string().ok())
@@ -240,7 +244,7 @@ impl HostFiles {
 
     pub(crate) fn open(&self, path: &str) -> io::Result<HostHandle> {
         let real_path = self.aliases.real(path);
-        let file = std::fs::File::open(&real_path)?;
+        let file = std::fs::File::open(&real_path).inspect_err(check_io_shortage)?;
         if let Some(reads) = &self.reads {
             reads.add_file(path);
         }
@@ -268,7 +272,7 @@ impl HostHandle {
     pub(crate) fn read(&self, at: u64, limit: usize) -> io::Result<Vec<u8>> {
         let available = self.status.length.saturating_sub(at);
         let mut bytes = vec![0; limit.min(available as usize)];
-        self.file.read_exact_at(&mut bytes, at)?;
+        self.file.read_exact_at(&mut bytes, at).inspect_err(check_io_shortage)?;
         Ok(bytes)
     }
 }

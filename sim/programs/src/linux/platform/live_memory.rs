@@ -6,6 +6,7 @@ use syscalls::Sysno;
 use zerocopy::IntoBytes as _;
 
 use super::{
+    host_limits::{check_io_shortage, check_shortage},
     launch::REAL_DESCRIPTOR,
     live_thread::LiveThread,
     ptrace::{SCRATCH, lost_control},
@@ -40,23 +41,24 @@ impl LiveThread {
         // After the close, the descriptor is the lowest that is free, and `open` returns it.
         let _ = self.real_call(Sysno::close, &[REAL_DESCRIPTOR]);
         self.write(SCRATCH, &c_string(path))?;
-        self.real_call(Sysno::open, &[SCRATCH, access as u64]).map(drop)
+        let opened = self.real_call(Sysno::open, &[SCRATCH, access as u64]);
+        opened.map(drop).inspect_err(|error| check_shortage(*error))
     }
 
     /// Returns the `cmdline` of its process in `/proc`.
     pub(super) fn command_line(&self) -> Option<String> {
-        self.leader.proc_file("cmdline").ok()
+        self.leader.proc_file("cmdline").inspect_err(check_io_shortage).ok()
     }
 
     /// Returns the `environ` of its process in `/proc`.
     pub(super) fn environment(&self) -> Option<String> {
-        self.leader.proc_file("environ").ok()
+        self.leader.proc_file("environ").inspect_err(check_io_shortage).ok()
     }
 
     /// Returns the `maps` of its process in `/proc`, without the host's inode numbers and the real kernel's pages.
     pub(super) fn mappings(&self) -> Option<String> {
         let mut text = String::new();
-        for line in self.leader.proc_file("maps").ok()?.lines() {
+        for line in self.leader.proc_file("maps").inspect_err(check_io_shortage).ok()?.lines() {
             let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));
             if let [addresses, access, offset, _device, _inode, name] = fields[..]
                 && !name.starts_with("[v")

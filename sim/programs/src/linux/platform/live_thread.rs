@@ -2,7 +2,7 @@
 
 use std::{ops::Range, panic::resume_unwind, time::Duration};
 
-use harness::{Violation, guest::CONFIGURATION};
+use harness::{Violation, guest::CONFIGURATION, interrupt};
 use libc::c_int;
 use nix::{errno::Errno, sys::signal::Signal};
 use syscalls::Sysno;
@@ -36,6 +36,10 @@ use crate::linux::abi::{
 /// The signals that an instruction of the thread itself can cause.
 const FAULTS: [Signal; 5] =
     [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGFPE, Signal::SIGILL, Signal::SIGTRAP];
+
+/// The ticks of a turn from which SIGINT or SIGTERM ends the run. A shorter turn goes on, because its caller polls for those between
+/// two steps, and may need the run to save its results.
+const TICKS_BEFORE_INTERRUPT: u32 = TICKS_PER_SECOND / 2;
 
 /// A real thread. It is stopped, except within [`run`](Self::run).
 pub(super) struct LiveThread {
@@ -215,6 +219,7 @@ impl LiveThread {
             Watchpoints::new(self.thread, resumption.debug_registers, &resumption.watchlist);
         let mut passage = original.and_then(|byte| watchpoints.step_over(self.registers, byte));
         let trap = loop {
+            self.check_interrupt();
             let trap = match passage.take().unwrap_or_else(|| watchpoints.resume()) {
                 Ok(hit) => {
                     self.stop_here();
@@ -235,6 +240,12 @@ impl LiveThread {
             self.ticks = 0;
         }
         (trap, steps)
+    }
+
+    fn check_interrupt(&self) {
+        if self.ticks >= TICKS_BEFORE_INTERRUPT && interrupt::received().is_some() {
+            resume_unwind(Box::new(Violation::new(CONFIGURATION, "the run was interrupted")));
+        }
     }
 
     /// Prepares for its present call, if the real kernel is to make that, and for the code that follows.

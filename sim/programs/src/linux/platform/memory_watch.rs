@@ -96,7 +96,7 @@ impl Holders {
 struct Sampler {
     limit: MemoryLimit,
     holders: Mutex<Holders>,
-    /// The error, once the processes have been killed.
+    /// The error without its subject, once the processes have been killed.
     excess: OnceLock<String>,
 }
 
@@ -111,7 +111,7 @@ impl Sampler {
 
     /// Returns the time until the next sample, unless it has killed the processes.
     fn sample(&self) -> Option<Duration> {
-        let MemoryLimit { bytes: max_bytes, subject, remedy } = &self.limit;
+        let MemoryLimit { bytes: max_bytes, remedy, .. } = &self.limit;
         let holders = self.holders();
         let mut used = holders.total_bytes(Usage::upper_bound);
         if used > *max_bytes && holders.owners.len() > 1 {
@@ -130,9 +130,8 @@ impl Sampler {
 
         // The error comes first, so that the supervisor finds it when it notices the kill.
         let process = holders.largest_process();
-        self.excess.get_or_init(|| {
-            format!("{subject} uses {what}; its largest process is `{process}`. {advice}")
-        });
+        self.excess
+            .get_or_init(|| format!("uses {what}; its largest process is `{process}`. {advice}"));
         holders.kill();
         None
     }
@@ -178,9 +177,15 @@ impl MemoryWatch {
 
     /// Ends the run if the processes have been killed.
     pub(super) fn check(&self) {
-        if let Some(excess) = self.sampler.excess.get() {
-            resume_unwind(Box::new(Violation::new(CONFIGURATION, excess.clone())));
+        if let Some(excess) = self.excess() {
+            let message = format!("{} {excess}", self.sampler.limit.subject);
+            resume_unwind(Box::new(Violation::new(CONFIGURATION, message)));
         }
+    }
+
+    /// Returns why the processes have been killed, if they have.
+    pub(super) fn excess(&self) -> Option<&String> {
+        self.sampler.excess.get()
     }
 
     /// Withdraws all processes from the sampler, before their ids become free.

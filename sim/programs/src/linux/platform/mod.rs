@@ -17,6 +17,7 @@ mod emulation;
 mod file_memory;
 mod goroutines;
 mod host_files;
+mod host_limits;
 mod instruction_traps;
 mod instructions;
 mod launch;
@@ -55,6 +56,7 @@ pub(crate) use self::{
     cpuid::feature_names,
     file_memory::FileMemory,
     host_files::{HostFiles, HostHandle, HostStatus, MODIFIED_SECONDS, read_source_file},
+    host_limits::raise_descriptor_limit,
     instructions::Destination,
     launch::{LOADER_DESCRIPTOR, REAL_DESCRIPTOR},
     loaded_program::{LoadedProgram, StartIds},

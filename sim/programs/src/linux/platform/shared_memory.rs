@@ -17,6 +17,8 @@ use rustix::{
     io::Errno,
 };
 
+use super::host_limits::check_io_shortage;
+
 /// The unit in which `stat` counts a file's space.
 const BLOCK_BYTES: u64 = 512;
 
@@ -50,7 +52,8 @@ impl SharedMemory {
     /// Creates memory that is all zeros. A page takes no space until it is written.
     pub(crate) fn new(length: u64) -> io::Result<Self> {
         // rustix makes the call itself. The packages run on a glibc that has no wrapper for it.
-        let memory = Self(Arc::new(memfd_create("mapped", MemfdFlags::CLOEXEC)?.into()));
+        let file = memfd_create("mapped", MemfdFlags::CLOEXEC).map_err(io::Error::from);
+        let memory = Self(Arc::new(file.inspect_err(check_io_shortage)?.into()));
         memory.set_length(length)?;
         Ok(memory)
     }

@@ -8,6 +8,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -199,7 +200,7 @@ pub(super) fn settle_in_cycle(thread: RealThread, tick: u32) -> Result<bool, Sto
 }
 
 /// All that a spinning thread depends on. A thread in this state never leaves the cycle, so a playback needs no tick to find it.
-#[derive(Clone)]
+#[derive(Clone, Hash)]
 pub(super) struct SpinState {
     registers: [u64; 18],
     vectors: Vec<u8>,
@@ -233,6 +234,11 @@ impl SpinState {
             vectors: thread.vector_registers(),
             memory: addresses.into_iter().filter_map(byte_at).collect(),
         }
+    }
+
+    /// Returns a number that differs between two states. It may also differ between hosts, so it must not join the hash of a run.
+    pub(super) fn fingerprint(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(self)
     }
 
     pub(super) fn is_reached(&self, thread: RealThread, registers: Registers) -> bool {

@@ -16,6 +16,7 @@ use super::{
     core_file::{CoreProcess, CoreThread, write_core},
     file_memory::FileMemory,
     goroutines::Goroutine,
+    host_limits::check_shortage,
     instructions::Destination,
     live_thread::LiveThread,
     loaded_program::{LoadedProgram, StartIds},
@@ -29,6 +30,7 @@ use super::{
     seccomp::Filter,
     shared_memory::SharedMemory,
     signal_frame::{Cause, Delivery},
+    spin::SpinState,
     trap::{Resumption, Trap},
     vdso,
 };
@@ -61,13 +63,17 @@ pub(crate) struct Turn {
     pub(crate) shown_uptime: u64,
     /// Whether it has loaded code that may reveal the host's processor.
     pub(crate) has_leak: bool,
+    /// If it spins, a fingerprint of all that its loop depends on.
+    pub(crate) spin_state: Option<u64>,
 }
 
 impl Turn {
     fn of(thread: &mut LiveThread, resumption: &Resumption) -> Self {
         let (trap, watched_steps) = thread.run(resumption);
         let has_leak = std::mem::take(&mut thread.has_leak);
-        Self { trap, watched_steps, shown_uptime: thread.shown_uptime(), has_leak }
+        let spin_state =
+            matches!(trap, Trap::Spin { .. }).then(|| SpinState::of(thread.thread).fingerprint());
+        Self { trap, watched_steps, shown_uptime: thread.shown_uptime(), has_leak, spin_state }
     }
 }
 
@@ -151,7 +157,8 @@ impl Tracee {
             (self.handle, path.to_owned(), arguments, environment, ids),
             |real, (handle, path, arguments, environment, ids)| {
                 let thread = real.thread(*handle);
-                let program = while_busy(|| thread.execute(path, *arguments, *environment, *ids))?;
+                let program = while_busy(|| thread.execute(path, *arguments, *environment, *ids))
+                    .inspect_err(|error| check_shortage(*error))?;
                 real.borrowers.remove(&real.threads[handle].leader);
                 Ok::<_, Errno>((program, real.threads[handle].call()))
             },
@@ -171,7 +178,8 @@ impl Tracee {
         let call = self.session.ask(
             (self.handle, handle, flags, stack, storage),
             |real, &(parent, handle, flags, stack, storage)| {
-                let child = real.thread(parent).spawn(flags, stack, storage)?;
+                let child = real.thread(parent).spawn(flags, stack, storage);
+                let child = child.inspect_err(|error| check_shortage(*error))?;
                 if flags.contains(CloneFlags::THREAD) {
                     count_bytecodes(&real.memories, child.leader);
                 } else if flags.contains(CloneFlags::VM) {

@@ -1,12 +1,12 @@
 //! The state of the exploration of one endpoint, and its requests.
 
-use std::{sync::Mutex, time::Duration};
+use std::{cell::Cell, sync::Mutex, time::Duration};
 
 use crate::{
     operations::Call,
     protocol::http_reply::Reply,
     web::{
-        api::Api,
+        api::{Api, TOO_MANY_REQUESTS},
         client::{Client, NoReply},
         endpoint::{Endpoint, Template},
         login::User,
@@ -21,11 +21,23 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The paths that show whether a port speaks HTTP. The second helps if the first is slow or endless.
 const GREETINGS: [&str; 3] = ["/", "/favicon.ico", "/favicon.ico"];
 
+/// The replies that make a route's absence from the load the service's doing, and not that of a wrong guess.
+#[derive(Clone, Copy, Default)]
+struct Troubles {
+    /// Whether the latest reply is an error of the server.
+    is_broken: bool,
+    is_rate_limited: bool,
+}
+
 pub(super) struct Explorer<'a> {
     /// All that has worked so far.
     pub(super) api: Api,
     /// The descriptions of what has not.
     pub(super) dropped: Vec<String>,
+    /// The same for what should have worked, each with its remedy. A load without those gives no pass.
+    pub(super) omissions: Vec<String>,
+    /// Those of the present trial.
+    troubles: Cell<Troubles>,
     /// The names of the resources that the test lists, and the number of items that have been created.
     pub(super) listed: Vec<String>,
     pub(super) items: u64,
@@ -58,6 +70,8 @@ impl<'a> Explorer<'a> {
         Self {
             api,
             dropped: Vec::new(),
+            omissions: Vec::new(),
+            troubles: Cell::default(),
             listed,
             items: 0,
             parent: None,
@@ -76,7 +90,48 @@ impl<'a> Explorer<'a> {
     ) -> Result<Reply, NoReply> {
         let description = format!("{request} to {}", self.api.address);
         *self.last_request.lock().expect("lock is not poisoned") = Some(description);
-        self.user.send(request, arguments, &self.api, self.client).await
+        let reply = self.user.send(request, arguments, &self.api, self.client).await;
+
+        let status = reply.as_ref().ok().map(|reply| reply.status);
+        self.troubles.update(|troubles| Troubles {
+            is_broken: status.is_some_and(|status| status >= 500),
+            is_rate_limited: troubles.is_rate_limited || status == Some(TOO_MANY_REQUESTS),
+        });
+        reply
+    }
+
+    /// Begins the trial of a page or a resource.
+    pub(super) fn begin_trial(&self) {
+        self.troubles.take();
+    }
+
+    pub(super) fn is_broken(&self) -> bool {
+        self.troubles.get().is_broken
+    }
+
+    /// Adds a limit on the rate to the cause of a failure, if the present trial has met one.
+    pub(super) fn explained(&self, cause: String) -> String {
+        if self.troubles.get().is_rate_limited {
+            format!(
+                "{cause}. The service has replied with 429, so raise its limit on the rate for the test"
+            )
+        } else {
+            cause
+        }
+    }
+
+    /// Records that the subject of the present trial is not in the load.
+    pub(super) fn leave_out(&mut self, what: String) {
+        let Troubles { is_broken, is_rate_limited } = self.troubles.get();
+        if is_rate_limited {
+            self.omissions.push(self.explained(what));
+        } else if is_broken {
+            self.omissions.push(format!(
+                "{what}. Fix that route, or list the others in an [[endpoint]] without `openapi`, as `orrery-sim init --from` does"
+            ));
+        } else {
+            self.dropped.push(what);
+        }
     }
 
     /// Sends a request, and repeats it while the service seems to be starting.
@@ -123,6 +178,7 @@ impl<'a> Explorer<'a> {
             return;
         }
 
+        self.begin_trial();
         let mut first_error = None;
         for steps in logins {
             self.api.login.clone_from(steps);
@@ -133,6 +189,8 @@ impl<'a> Explorer<'a> {
             }
         }
         self.api.login.clear();
-        self.dropped.extend(first_error.map(|cause| format!("all behind the login, as {cause}")));
+        if let Some(cause) = first_error {
+            self.dropped.push(self.explained(format!("all behind the login, as {cause}")));
+        }
     }
 }

@@ -110,8 +110,10 @@ impl Exploration {
             let explored = self.explore_one(&mut explorer, endpoint, &mut documents).await;
             explored.map_err(|cause| format!("the endpoint {address}: {cause}"))?;
 
-            let Explorer { api, dropped, .. } = explorer;
-            findings.dropped.extend(dropped.into_iter().map(|what| format!("{address}: {what}")));
+            let Explorer { api, dropped, omissions, .. } = explorer;
+            let of_endpoint = |what| format!("{address}: {what}");
+            findings.dropped.extend(dropped.into_iter().map(of_endpoint));
+            findings.omitted.extend(omissions.into_iter().map(of_endpoint));
             findings.apis.push(api);
         }
 
@@ -144,8 +146,9 @@ impl Exploration {
         if let Some((path, document)) = found.filter(|(_, document)| !documents.contains(document))
         {
             let suggestions = explorer.suggestions(&path, &document).await;
+            explorer.add_headers(&suggestions.headers);
             explorer.try_logins(&suggestions.logins).await;
-            explorer.visit_suggested_pages(&suggestions.pages).await;
+            explorer.visit_suggested_pages(&suggestions).await;
 
             let room = MAX_RESOURCES - endpoint.resources.len();
             witnesses.extend(explorer.try_candidates(&suggestions, room).await);

@@ -1,6 +1,6 @@
 //! The search for the pages of an endpoint, and for its OpenAPI document.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::explorer::{Explorer, RETRY_DELAY};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     protocol::http_reply::Reply,
     text::excerpt,
     web::{
-        api::{NOT_FOUND, Page, describe},
+        api::{NOT_FOUND, Page, TOO_MANY_REQUESTS, describe},
         endpoint::{Endpoint, MAX_PAGES, Template},
         links,
         openapi::{Document, Suggestions, USUAL_PATHS},
@@ -43,14 +43,17 @@ impl Explorer<'_> {
         }
     }
 
-    /// Requests a path, and returns its reply unless that is a failure of the server, which it records.
+    /// Requests a path, and returns its reply unless that is a failure of the server or a limit on the rate, which it records.
     async fn visit(&mut self, path: &str) -> Option<Reply> {
+        self.begin_trial();
         let cause = match self.get(path).await {
-            Ok(reply) if reply.status < 500 => return Some(reply),
+            Ok(reply) if reply.status < 500 && reply.status != TOO_MANY_REQUESTS => {
+                return Some(reply);
+            }
             Ok(reply) => format!("it has {}", describe(&reply)),
             Err(cause) => cause.to_string(),
         };
-        self.dropped.push(format!("GET {path}, as without any fault {cause}"));
+        self.leave_out(format!("GET {path}, as without any fault {cause}"));
         None
     }
 
@@ -160,14 +163,37 @@ impl Explorer<'_> {
         Suggestions::new(document, &declared)
     }
 
-    pub(super) async fn visit_suggested_pages(&mut self, paths: &[String]) {
-        for path in paths.iter().take(MAX_VISITS) {
-            if self.api.pages.len() < MAX_PAGES
-                && let Some(reply) = self.visit(path).await
-                && reply.status < 400
-            {
-                self.keep(path, reply.status, false);
+    /// Gives every request the headers that a document requires, unless the test has its own.
+    pub(super) fn add_headers(&mut self, headers: &BTreeMap<String, String>) {
+        for (name, value) in headers {
+            if !self.api.headers.keys().any(|own| own.eq_ignore_ascii_case(name)) {
+                self.api.headers.insert(name.clone(), value.clone());
             }
+        }
+    }
+
+    pub(super) async fn visit_suggested_pages(&mut self, suggestions: &Suggestions) {
+        let mut untried = suggestions.untried_pages.clone();
+        for (index, path) in suggestions.pages.iter().enumerate() {
+            if self.api.page(path).is_none()
+                && (index >= MAX_VISITS || self.api.pages.len() == MAX_PAGES)
+            {
+                untried.push(path.clone());
+                continue;
+            }
+
+            match self.visit(path).await {
+                Some(reply) if reply.status < 400 => self.keep(path, reply.status, false),
+                Some(reply) if self.api.page(path).is_none() => {
+                    self.dropped.push(format!("GET {path}, as it has {}", describe(&reply)));
+                }
+                _ => {}
+            }
+        }
+
+        if !untried.is_empty() {
+            let names = excerpt(untried.join(", ").as_bytes());
+            self.dropped.push(format!("the pages that are not tried: {names}"));
         }
     }
 
@@ -175,6 +201,7 @@ impl Explorer<'_> {
     pub(super) async fn confirm_pages(&mut self, listed: &[String]) -> Result<(), String> {
         for _ in 0..CONFIRMATIONS {
             for page in std::mem::take(&mut self.api.pages) {
+                self.begin_trial();
                 let cause = match self.get(&page.path).await {
                     Ok(reply) if page.is_served_by(reply.status) => {
                         self.api.pages.push(page);
@@ -188,7 +215,7 @@ impl Explorer<'_> {
                 if listed.contains(&page.path) {
                     return Err(what);
                 }
-                self.dropped.push(what);
+                self.leave_out(what);
             }
             self.client.sleep(RETRY_DELAY).await;
         }

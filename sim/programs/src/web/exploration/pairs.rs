@@ -12,7 +12,7 @@ use crate::{
     protocol::http_reply::Reply,
     text::excerpt,
     web::{
-        api::{Item, LOCATION, Pair, describe, id_in, is_acknowledgment},
+        api::{Item, LOCATION, Pair, TRIED_ITEMS, describe, id_in, is_acknowledgment},
         endpoint::{Resource, Template, has_placeholder},
         openapi::{Candidate, Suggestions},
         values::{self, values_in},
@@ -24,9 +24,7 @@ const LAG_STEPS_MS: [u64; 7] = [250, 750, 1_000, 3_000, 5_000, 10_000, 10_000];
 /// A guess gets only the first of those, because most guesses are wrong.
 const LAG_STEPS_OF_A_GUESS: usize = 4;
 
-/// The number of items with which a resource is tried. It exceeds the usual page of 100.
-const TRIED_ITEMS: usize = 120;
-/// One that keeps fewer is not worth a share of the load.
+/// A resource that keeps fewer items is not worth a share of the load.
 const MIN_ITEMS: usize = 5;
 
 /// The time for which an item must stay, so that one that soon expires is not taken for lost.
@@ -185,7 +183,7 @@ impl Explorer<'_> {
                     ..created.clone()
                 };
                 let resource = Resource { id: source.clone(), ..resource.clone() };
-                let pair = Pair { resource, has_value, capacity: None, is_always_writable: true };
+                let pair = Pair { resource, has_value, capacity: None, accepted_creates: 0 };
                 let steps_ms = if first_error.is_none() { steps_ms } else { &[] };
 
                 match self.await_item(&pair, &item, true, steps_ms).await {
@@ -251,7 +249,7 @@ impl Explorer<'_> {
             items.push(item);
         }
 
-        let is_always_writable = items.len() == TRIED_ITEMS;
+        let accepted_creates = items.len();
 
         let steps_ms = if lags { &LAG_STEPS_MS[..] } else { &[] };
         _ = self.await_item(&pair, &items[items.len() - 1], true, steps_ms).await;
@@ -264,7 +262,7 @@ impl Explorer<'_> {
         let is_limited = shown.len() < TRIED_ITEMS || pair.resource.is_listed() || lags;
         let capacity = is_limited.then_some(shown.len());
         Ok(Witness {
-            pair: Pair { capacity, is_always_writable, ..pair },
+            pair: Pair { capacity, accepted_creates, ..pair },
             item: shown.swap_remove(shown.len() / 2),
         })
     }
@@ -279,7 +277,12 @@ impl Explorer<'_> {
         if let Some(path) = &resource.delete
             && let Err(cause) = self.try_delete(&witness.pair, path, lags).await
         {
-            self.dropped.push(format!("DELETE {path}, as {cause}"));
+            let what = format!("DELETE {path}, as {cause}");
+            if self.listed.contains(&resource.create.to_string()) {
+                self.omissions.push(format!("{what}. Fix that, or remove its `delete`"));
+            } else {
+                self.leave_out(what);
+            }
             witness.pair.resource.delete = None;
         }
         if !witness.pair.resource.needs_id() && resource.id.is_none() {
@@ -293,9 +296,14 @@ impl Explorer<'_> {
         &mut self,
         resource: &Resource,
     ) -> Result<Witness, String> {
+        self.begin_trial();
         let tried = self.try_resource(resource, &LAG_STEPS_MS).await;
         tried.map_err(|cause| {
-            format!("{} does not work without any fault: {cause}", resource.create)
+            format!(
+                "{} does not work without any fault: {}",
+                resource.create,
+                self.explained(cause)
+            )
         })
     }
 
@@ -320,9 +328,16 @@ impl Explorer<'_> {
                 };
                 match self.try_resource(&resource, &LAG_STEPS_MS[..LAG_STEPS_OF_A_GUESS]).await {
                     Ok(mut witness) => {
-                        witness.pair.is_always_writable &= !candidate.has_reference;
+                        if candidate.has_reference {
+                            witness.pair.accepted_creates = 0;
+                            self.dropped.push(format!(
+                                "the final {create}, as it refers to an item that a run may lack"
+                            ));
+                        }
                         return Ok(witness);
                     }
+                    // The last reply decides whether the route is broken, so the cause must be the one that goes with it.
+                    Err(cause) if self.is_broken() => first_error = Some(cause),
                     Err(cause) => _ = first_error.get_or_insert(cause),
                 }
             }
@@ -360,9 +375,10 @@ impl Explorer<'_> {
             let is_referrer = |(other, of): (usize, &Candidate)| other != index && of.has_reference;
             let may_delete = !candidates.iter().enumerate().any(is_referrer);
             let parent = parent.flatten().map(|pair| pair.resource.clone());
+            self.begin_trial();
             match self.try_candidate(candidate, parent.as_ref(), may_delete).await {
                 Ok(witness) => witnesses.push(witness),
-                Err(cause) => self.dropped.push(format!("{name}, as {cause}")),
+                Err(cause) => self.leave_out(format!("{name}, as {cause}")),
             }
         }
 
@@ -380,14 +396,15 @@ impl Explorer<'_> {
         }
         for Witness { pair, item } in witnesses {
             let name = pair.name();
+            self.begin_trial();
             match self.await_item(&pair, &item, true, &[]).await {
                 Ok(_) => self.api.pairs.push(pair),
                 Err(cause) => {
                     let what = format!("{name}, whose items vanish without any fault: {cause}");
                     if self.listed.contains(&name) {
-                        return Err(what);
+                        return Err(self.explained(what));
                     }
-                    self.dropped.push(what);
+                    self.leave_out(what);
                 }
             }
         }

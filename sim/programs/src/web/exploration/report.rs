@@ -20,6 +20,8 @@ pub(crate) struct Findings {
     pub(crate) apis: Vec<Api>,
     /// The descriptions of all that was tried, and does not work.
     pub(crate) dropped: Vec<String>,
+    /// The same for what should have worked.
+    pub(super) omitted: Vec<String>,
 }
 
 /// Describes the published ports that follow the `explored` ones, if there are any.
@@ -95,6 +97,9 @@ fn endpoint_table(api: &Api) -> Result<String, std::fmt::Error> {
         let paths = api.pages.iter().map(|page| quoted(&page.path));
         writeln!(text, "pages = {}", toml::Value::Array(paths.collect()))?;
     }
+    if !api.headers.is_empty() {
+        writeln!(text, "headers = {}", inline_table(&api.headers))?;
+    }
     if !api.login.is_empty() {
         writeln!(text, "login = [")?;
         for step in &api.login {
@@ -127,7 +132,13 @@ fn endpoint_table(api: &Api) -> Result<String, std::fmt::Error> {
 impl Findings {
     /// Returns the lines that a pass has under `not checked`.
     pub(crate) fn gaps(&self) -> Vec<String> {
-        self.dropped.iter().map(|what| format!("the load leaves out {what}")).collect()
+        let left_out = self.omitted.iter().chain(&self.dropped);
+        left_out.map(|what| format!("the load leaves out {what}")).collect()
+    }
+
+    /// Returns the reasons why a search with this load cannot pass.
+    pub(crate) fn omissions(&self) -> Vec<String> {
+        self.omitted.iter().map(|what| format!("the load leaves out {}", one_line(what))).collect()
     }
 
     /// Describes the load, with a line for each of its parts.

@@ -16,16 +16,31 @@ pub(super) fn translate_schemas(value: &mut Value) {
                 match (key.as_str(), value) {
                     ("example" | "default" | "enum", _) => {}
                     // A property may have the name of a keyword.
-                    ("properties", Value::Object(properties)) => {
-                        for property in properties.values_mut() {
-                            translate_schemas(property);
+                    ("properties" | "schemas" | "$defs", Value::Object(schemas)) => {
+                        for schema in schemas.values_mut() {
+                            translate_schema(schema);
                         }
                     }
+                    ("allOf" | "anyOf" | "oneOf", Value::Array(schemas)) => {
+                        for schema in schemas {
+                            translate_schema(schema);
+                        }
+                    }
+                    ("schema" | "items" | "not", schema) => translate_schema(schema),
                     (_, value) => translate_schemas(value),
                 }
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// Rewrites a value in the place of a schema. `true` allows any value there, and `false` none that a request could have.
+fn translate_schema(schema: &mut Value) {
+    match schema {
+        Value::Bool(true) => *schema = json!({}),
+        Value::Bool(false) => *schema = json!({"readOnly": true}),
+        _ => translate_schemas(schema),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The operations of an OpenAPI document. Each is read by itself, so that a mistake in one does not hide the others.
 
 use openapiv3::{Operation, ReferenceOr};
+use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -39,6 +40,7 @@ const MAX_YAML_BRACKETS: usize = 200;
 
 /// Far more than an exploration tries.
 const MAX_PATHS: usize = 1_000;
+const MAX_SERVER_VARIABLES: usize = 16;
 /// A longer chain of references is taken for a cycle.
 const MAX_REFERENCES: usize = 8;
 
@@ -89,10 +91,19 @@ impl Document {
     /// Returns the start that it declares for all its paths.
     pub(in crate::web) fn base_path(&self) -> String {
         let declared = self.0.pointer("/servers/0/url").or(self.0.get("basePath"));
-        let url = declared.and_then(Value::as_str).unwrap_or_default();
+        let mut url = declared.and_then(Value::as_str).unwrap_or_default().to_owned();
+        let variables = self.0.pointer("/servers/0/variables").and_then(Value::as_object);
+        for (name, variable) in variables.into_iter().flatten().take(MAX_SERVER_VARIABLES) {
+            url = url.replacen(
+                &format!("{{{name}}}"),
+                variable["default"].as_str().unwrap_or_default(),
+                1,
+            );
+        }
+
         let path = match url.split_once("://") {
             Some((_, rest)) => rest.find('/').map_or("", |start| &rest[start..]),
-            None => url,
+            None => &url,
         };
         path.trim_end_matches('/').to_owned()
     }
@@ -103,14 +114,28 @@ impl Document {
     }
 
     pub(super) fn has(&self, method: &str, path: &str) -> bool {
-        self.0["paths"][path][method].is_object()
+        self.entry_of(path, method).is_object()
+    }
+
+    /// Returns an entry of a path's item, which may have it itself or by a reference. A missing one is null.
+    fn entry_of(&self, path: &str, key: &str) -> &Value {
+        let item = &self.0["paths"][path];
+        item.get(key).or_else(|| self.follow(item)?.get(key)).unwrap_or(&Value::Null)
+    }
+
+    /// Returns the value that a reference names. That is the fragment of a URI, and so may be percent-encoded.
+    fn target(&self, reference: &str) -> Option<&Value> {
+        let pointer = reference.strip_prefix('#')?;
+        self.0
+            .pointer(&percent_decode_str(pointer).decode_utf8_lossy())
+            .or_else(|| self.0.pointer(pointer))
     }
 
     /// Follows references, which must stay within the document.
     fn follow<'a>(&'a self, mut value: &'a Value) -> Option<&'a Value> {
         for _ in 0..MAX_REFERENCES {
             let Some(reference) = value.get("$ref") else { return Some(value) };
-            value = self.0.pointer(reference.as_str()?.strip_prefix('#')?)?;
+            value = self.target(reference.as_str()?)?;
         }
         None
     }
@@ -119,19 +144,17 @@ impl Document {
         match item {
             ReferenceOr::Item(item) => Some(item.clone()),
             ReferenceOr::Reference { reference } => {
-                let target = self.0.pointer(reference.strip_prefix('#')?)?;
-                T::deserialize(self.follow(target)?).ok()
+                T::deserialize(self.follow(self.target(reference)?)?).ok()
             }
         }
     }
 
     /// Returns an operation by its method in lower case, with the parameters of its path.
     pub(super) fn operation(&self, method: &str, path: &str) -> Option<Operation> {
-        let of_path = &self.0["paths"][path];
-        let operation = of_path.get(method)?;
+        let operation = Some(self.entry_of(path, method)).filter(|entry| entry.is_object())?;
 
-        let lists =
-            [of_path, operation].into_iter().filter_map(|owner| owner["parameters"].as_array());
+        let lists = [self.entry_of(path, "parameters"), &operation["parameters"]];
+        let lists = lists.into_iter().filter_map(Value::as_array);
         let parameters = lists.flatten().filter_map(|parameter| self.follow(parameter).cloned());
         serde_json::from_value(request_of(operation, parameters.collect())).ok()
     }

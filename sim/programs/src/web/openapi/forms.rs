@@ -8,10 +8,7 @@ use quick_xml::{
 };
 use serde_json::{Map, Value, json};
 
-use super::{
-    document::Document,
-    suggestions::{FORM, Suggestions},
-};
+use super::{bodies::FORM, document::Document, suggestions::Suggestions};
 use crate::{launch::placeholders::literal, web::links};
 
 /// A page with a form in each row has many that are alike.

@@ -3,6 +3,7 @@
 //! [`document`] reads its operations, [`samples`] invents values for their schemas, and [`suggestions`] pairs them. The [`forms`] of a
 //! service without a document become one.
 
+mod bodies;
 mod dialects;
 mod document;
 mod forms;

@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use openapiv3::{Parameter, ParameterSchemaOrContent};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use openapiv3::{Operation, Parameter, ParameterSchemaOrContent};
 use serde_json::{Map, Value};
 
 use super::{
+    bodies::{Format, form_text, plain_text},
     document::Document,
-    samples::{Extent, NUMBER, Sampler},
+    samples::{Extent, Sampler},
 };
-use crate::web::{endpoint::Template, links::is_safe};
+use crate::web::{
+    endpoint::{Template, has_placeholder},
+    links::is_safe,
+    values,
+};
 
 /// Each candidate costs a few requests, and most of those that work are among the first.
 const MAX_CANDIDATES: usize = 24;
@@ -18,7 +22,8 @@ const MAX_READS: usize = 3;
 const MAX_LOGINS: usize = 4;
 
 const LOGIN_WORDS: [&str; 6] = ["login", "signin", "sign-in", "token", "session", "authenticate"];
-pub(super) const FORM: &str = "application/x-www-form-urlencoded";
+/// OpenAPI ignores a parameter that names one of these headers.
+const RESERVED_HEADERS: [&str; 3] = ["accept", "authorization", "content-type"];
 
 /// An operation that may create items, with the ways to send it and to read them, the likeliest first.
 #[derive(Debug)]
@@ -36,6 +41,10 @@ pub(in crate::web) struct Candidate {
 #[derive(Debug, Default)]
 pub(crate) struct Suggestions {
     pub(in crate::web) pages: Vec<String>,
+    /// The paths of the GETs without a parameter in their path that are not pages.
+    pub(in crate::web) untried_pages: Vec<String>,
+    /// The headers that some GET or DELETE requires. One may select a tenant, so every request has the same.
+    pub(in crate::web) headers: BTreeMap<String, String>,
     pub(in crate::web) candidates: Vec<Candidate>,
     /// The steps of each possible login.
     pub(in crate::web) logins: Vec<Vec<Template>>,
@@ -62,20 +71,67 @@ fn parent_of(path: &str) -> Option<&str> {
     collection_of(parent).filter(|_| !last.contains('{')).map(|_| parent)
 }
 
-fn form_text(fields: &Map<String, Value>) -> String {
-    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-    let field = |(name, value): (&String, &Value)| {
-        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let parts = text.replace(NUMBER, "{value}");
-        let parts = Vec::from_iter(parts.split("{value}").map(encode));
-        format!("{}={}", encode(name), parts.join("{value}"))
-    };
-    Vec::from_iter(fields.iter().map(field)).join("&")
+/// Returns a template as it is for one value, so that all requests have the same text.
+fn fixed(template: &str) -> String {
+    template.replace("{value}", &values::FIRST.to_string())
+}
+
+fn is_query(parameter: &Parameter) -> bool {
+    matches!(parameter, Parameter::Query { .. })
+}
+
+fn is_header(parameter: &Parameter) -> bool {
+    matches!(parameter, Parameter::Header { parameter_data, .. }
+        if !RESERVED_HEADERS.contains(&parameter_data.name.to_ascii_lowercase().as_str()))
+}
+
+/// Returns a sample of each of an operation's required parameters that `is_wanted`, by its name.
+fn required(
+    operation: &Operation,
+    is_wanted: fn(&Parameter) -> bool,
+    sampler: &mut Sampler<'_>,
+) -> Option<Map<String, Value>> {
+    let parameters = operation.parameters.iter().filter_map(|parameter| parameter.as_item());
+    let wanted = parameters.filter(|parameter| is_wanted(parameter));
+
+    let mut samples = Map::new();
+    for data in wanted.map(Parameter::parameter_data_ref).filter(|data| data.required) {
+        let schema = match &data.format {
+            ParameterSchemaOrContent::Schema(schema) => schema,
+            ParameterSchemaOrContent::Content(content) => {
+                content.values().next()?.schema.as_ref()?
+            }
+        };
+        samples.insert(data.name.clone(), sampler.sample(&data.name, schema, 0)?);
+    }
+    Some(samples)
+}
+
+/// Returns the query that an operation requires, with its `?`.
+fn query(operation: &Operation, sampler: &mut Sampler<'_>) -> Option<String> {
+    let fields = required(operation, is_query, sampler)?;
+    Some(if fields.is_empty() { String::new() } else { format!("?{}", form_text(&fields)) })
+}
+
+/// Returns the headers that an operation requires. No read returns those, so they have a sampler of their own.
+fn headers(operation: &Operation, document: &Document) -> BTreeMap<String, String> {
+    let samples = required(operation, is_header, &mut Sampler::new(document, Extent::Least));
+    samples.into_iter().flatten().map(|(name, value)| (name, plain_text(&value))).collect()
+}
+
+/// Returns the headers that every request gets.
+fn common_headers(document: &Document) -> BTreeMap<String, String> {
+    let operations = document.paths().flat_map(|path| [("get", path), ("delete", path)]);
+    let operations = operations.filter_map(|(method, path)| document.operation(method, path));
+
+    let all = operations.flat_map(|operation| headers(&operation, document));
+    all.map(|(name, value)| (name.to_ascii_lowercase(), fixed(&value))).collect()
 }
 
 struct Reader<'a> {
     document: &'a Document,
     base: &'a str,
+    common_headers: BTreeMap<String, String>,
 }
 
 impl Reader<'_> {
@@ -89,58 +145,47 @@ impl Reader<'_> {
     ) -> Option<(Template, bool)> {
         let operation = self.document.operation(method, path)?;
         let mut sampler = Sampler::new(self.document, extent);
-        let mut request =
-            Template::new(&method.to_ascii_uppercase(), &format!("{}{target}", self.base));
+        let target = format!("{}{target}{}", self.base, query(&operation, &mut sampler)?);
+        let mut request = Template::new(&method.to_ascii_uppercase(), &target);
 
-        let mut query = Map::new();
-        for parameter in operation.parameters.iter().filter_map(|parameter| parameter.as_item()) {
-            if let Parameter::Query { parameter_data: data, .. } = parameter
-                && let ParameterSchemaOrContent::Schema(schema) = &data.format
-                && data.required
-            {
-                query.insert(data.name.clone(), sampler.sample(&data.name, schema, 0)?);
-            }
-        }
-        if !query.is_empty() {
-            request.path += &format!("?{}", form_text(&query));
-        }
+        // One that only this request has may be a key for idempotency, so it differs for each item.
+        request.headers = headers(&operation, self.document);
+        request
+            .headers
+            .retain(|name, _| !self.common_headers.contains_key(&name.to_ascii_lowercase()));
 
         if let Some(body) = &operation.request_body {
             let content = self.document.resolve(body)?.content;
-            let is_known =
-                |kind: &&String| kind.contains("json") || *kind == FORM || *kind == "*/*";
-            let kind = content.keys().filter(is_known).min_by_key(|kind| *kind == FORM)?;
+            let known = content.keys().filter_map(|kind| Some((Format::of(kind)?, kind)));
+            let (format, kind) = known.min()?;
             let value = match &content[kind].schema {
                 Some(schema) => sampler.sample("", schema, 0)?,
                 None => content[kind].example.clone()?,
             };
 
-            let (kind, text) = match value.as_object().filter(|_| kind == FORM) {
-                Some(fields) => (FORM, form_text(fields)),
-                None => (
-                    "application/json",
-                    value.to_string().replace(&format!("\"{NUMBER}\""), "{value}"),
-                ),
-            };
-            request.headers = BTreeMap::from([("Content-Type".into(), kind.into())]);
+            let (kind, text) = format.encode(kind, &value);
+            request.headers.insert("Content-Type".into(), kind);
             request.body = text;
         }
         Some((request, sampler.has_reference))
     }
 
-    fn pages(&self) -> Vec<String> {
-        let is_parameterless = |path: &&str| {
-            let Some(operation) = self.document.operation("get", path) else { return false };
-            let mut parameters = operation.parameters.iter().filter_map(|entry| entry.as_item());
-            !parameters.any(|parameter| parameter.parameter_data_ref().required)
-        };
-        let paths = self.document.paths().filter(is_parameterless);
-        paths.map(|path| format!("{}{path}", self.base)).filter(|path| is_safe(path)).collect()
+    /// Returns the query that an operation other than a create requires. It is the same for all items.
+    fn fixed_query(&self, method: &str, path: &str) -> Option<String> {
+        let operation = self.document.operation(method, path)?;
+        query(&operation, &mut Sampler::new(self.document, Extent::Least)).as_deref().map(fixed)
+    }
+
+    /// Returns the target of the GET of a path without parameters.
+    fn page(&self, path: &str) -> Option<String> {
+        let query = self.fixed_query("get", path).unwrap_or_default();
+        self.document.has("get", path).then(|| format!("{}{path}{query}", self.base))
     }
 
     fn item_path(&self, method: &str, path: &str, placeholder: &str) -> Option<String> {
-        let path = with_parameter(path, placeholder).filter(|_| self.document.has(method, path))?;
-        Some(format!("{}{path}", self.base))
+        let target =
+            with_parameter(path, placeholder).filter(|_| self.document.has(method, path))?;
+        Some(format!("{}{target}{}", self.base, self.fixed_query(method, path).unwrap_or_default()))
     }
 
     /// Returns the reads of what a POST to a collection creates: that of its items, its list, and that of any other item.
@@ -150,8 +195,7 @@ impl Reader<'_> {
         let delete = own().find_map(|path| self.item_path("delete", path, "{id}"));
 
         let items = own().filter_map(|path| self.item_path("get", path, "{id}"));
-        let list =
-            self.document.has("get", collection).then(|| format!("{}{collection}", self.base));
+        let list = self.page(collection);
         let mut reads = Vec::from_iter(items.chain(list).map(|read| (read, delete.clone())));
 
         // An item of another collection could have the same id.
@@ -198,8 +242,7 @@ impl Reader<'_> {
             }
             // The client chooses the key.
             Some(target) => {
-                let list = collection_of(path).filter(|list| self.document.has("get", list));
-                let list = list.map(|list| format!("{}{list}", self.base));
+                let list = collection_of(path).and_then(|list| self.page(list));
                 let delete = self.item_path("delete", path, "{value}");
                 let reads = self.item_path("get", path, "{value}").into_iter().chain(list);
                 (target, reads.map(|read| (read, delete.clone())).collect())
@@ -208,7 +251,9 @@ impl Reader<'_> {
 
         let request = |extent| self.request(method, path, &target, extent);
         let least = request(Extent::Least);
-        let lacks_value = least.as_ref().is_some_and(|(least, _)| !least.has_placeholder("value"));
+        let lacks_value = least.as_ref().is_some_and(|(least, _)| {
+            !has_placeholder(&least.path, "value") && !has_placeholder(&least.body, "value")
+        });
         let numeric = lacks_value.then(|| request(Extent::ValueAsNumber)).flatten();
 
         let requests = [numeric, least, request(Extent::All)];
@@ -267,8 +312,13 @@ fn logins(with_password: Vec<Template>) -> Vec<Vec<Template>> {
 impl Suggestions {
     /// Derives them from a document whose paths are served below `base`.
     pub(crate) fn new(document: &Document, base: &str) -> Self {
-        let reader = Reader { document, base };
-        let mut suggestions = Self { pages: reader.pages(), ..Self::default() };
+        let reader = Reader { document, base, common_headers: common_headers(document) };
+        let plain_paths = document.paths().filter(|path| !path.contains('{'));
+        let (pages, untried_pages) =
+            plain_paths.filter_map(|path| reader.page(path)).partition(|page| is_safe(page));
+
+        let headers = reader.common_headers.clone();
+        let mut suggestions = Self { pages, untried_pages, headers, ..Self::default() };
         let mut with_password = Vec::new();
 
         let operations = document.paths().flat_map(|path| [("post", path), ("put", path)]);

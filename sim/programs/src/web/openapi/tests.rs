@@ -44,7 +44,8 @@ fn post_is_paired_with_the_get_of_its_item_and_then_with_its_list() {
         },
     }));
 
-    assert_eq!(found.pages, ["/api/notes/"]);
+    assert_eq!(found.pages, ["/api/notes/", "/api/search?q=item7100000"]);
+    assert_eq!(found.untried_pages, ["/api/reset"]);
     assert_eq!(found.untried, ["POST /reset"]);
     let [notes] = &found.candidates[..] else { panic!("{found:?}") };
     assert_eq!(notes.creates[0].to_string(), "POST /api/notes/");
@@ -187,4 +188,49 @@ fn yaml_with_multiplying_aliases_or_deep_brackets_is_no_document() {
         Document::parse(format!("openapi: 3.0.0\npaths: {}", "[".repeat(400_000)).as_bytes())
             .is_none()
     );
+}
+
+#[test]
+fn references_and_schemas_are_read_in_every_valid_form() {
+    let note = json!({"required": ["any"], "properties": {"any": true, "never": false}});
+    let schemas = json!({"Note-In": note});
+    assert_eq!(bodies(reference("Note%2DIn"), schemas), [r#"{"any":"item{value}"}"#]);
+
+    let found = suggestions(&json!({
+        "openapi": "3.1.0",
+        "servers": [{"url": "/{version}", "variables": {"version": {"default": "v2"}}}],
+        "paths": {"/a": {"$ref": "#/components/pathItems/a"}},
+        "components": {"pathItems": {"a": post(json!(true))}},
+    }));
+    assert_eq!(found.candidates[0].creates[0].to_string(), "POST /v2/a");
+}
+
+#[test]
+fn request_has_its_media_type_and_its_required_headers() {
+    let header = |name| json!({"name": name, "in": "header", "required": true, "schema": {"type": "string"}});
+    let schema = json!({"properties": {"text": {"type": "string"}}});
+
+    for (declared, sent, body) in [
+        ("application/ld+json", "application/ld+json", r#"{"text":"item{value}"}"#),
+        ("application/*+json", "application/json", r#"{"text":"item{value}"}"#),
+        (
+            "multipart/form-data",
+            "multipart/form-data; boundary=",
+            "\"text\"\r\n\r\nitem{value}\r\n",
+        ),
+    ] {
+        let post = json!({
+            "parameters": [header("Idempotency-Key")],
+            "requestBody": {"content": {declared: {"schema": schema}}},
+        });
+        let item = json!({"parameters": [header("X-Tenant")], "get": {}, "post": post});
+        let found = suggestions(&json!({"openapi": "3.1.0", "paths": {"/a": item}}));
+
+        let create = &found.candidates[0].creates[0];
+        assert!(create.headers["Content-Type"].starts_with(sent), "{create:?}");
+        assert!(create.body.contains(body), "{create:?}");
+        assert_eq!(create.headers["Idempotency-Key"], "item{value}");
+        assert!(!create.headers.contains_key("X-Tenant"), "{create:?}");
+        assert_eq!(found.headers["x-tenant"], "item7100000");
+    }
 }

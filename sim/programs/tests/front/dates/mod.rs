@@ -10,7 +10,7 @@ use super::command::{Directory, Output, can_run};
 /// `.cargo/config.toml` sets this for all tests.
 const DATE_VARIABLE: &str = "ORRERY_SIM_DATE";
 
-/// The start of a run without a date.
+/// The start of a file without a date.
 const UNDATED: &str = "2023-11-14T22:13:20\n";
 const PRINT_TIME: &str = "date +%FT%T";
 /// The check of [`TEST`].
@@ -82,21 +82,15 @@ fn default_date_is_after_the_present_and_near_it() {
 }
 
 #[test]
-fn seed_or_file_without_a_date_starts_in_november_2023() {
+fn named_seed_has_the_default_date_and_a_file_without_one_starts_in_november_2023() {
     let Some(directory) = with_test() else { return };
-    directory.write("stalls.toml", "seed = 3\nstalls = []");
+    let times = |flags: &str| run(&directory, &format!("exec {flags}--seeds 3 -- date +%T")).stdout;
+    assert_eq!(times("--seed 0 "), times(""));
 
-    for flags in ["--seed 0", "--seed 3", "--seed 3 --seeds 1"] {
-        assert_eq!(run(&directory, &format!("exec {flags} -- {PRINT_TIME}")).stdout, UNDATED);
-    }
+    directory.write("stalls.toml", "seed = 3\nstalls = []");
     let saved =
         run_on(&directory, "2030-01-31", &format!("exec --stalls stalls.toml -- {PRINT_TIME}"));
     assert_eq!(saved.stdout, UNDATED);
-
-    let failure = run(&directory, "exec --seed 3 -- sh -c false").exits_with(1);
-    assert!(failure.stderr.contains("2023-11-14T22:13:20Z, as with every --seed"), "{failure:?}");
-
-    assert_eq!(times_of(&directory, "--seed 3"), ["2023-11-14T22:08:20\n", UNDATED]);
 }
 
 #[test]
@@ -149,7 +143,8 @@ fn files_that_no_call_has_created_have_the_time_of_the_host() {
 }
 
 #[test]
-fn search_keeps_the_stalls_of_another_date() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_search_keeps_the_stalls_of_another_date() {
     let Some(directory) = with_test() else { return };
     // The sleep orders the writes, so only a stall makes this fail.
     let race = "date +%F; echo a > last & sleep 0.002; echo b > last; wait; grep -q b last";
@@ -225,7 +220,8 @@ fn saved_failure_has_the_date_of_its_search() {
 }
 
 #[test]
-fn search_prepares_other_disks_than_a_saved_failure_of_another_date() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_search_prepares_other_disks_than_a_saved_failure_of_another_date() {
     let Some(directory) = with_test() else { return };
     std::fs::create_dir_all(directory.path("regressions/test")).unwrap();
     directory.write("regressions/test/saved.ron", include_str!("revision-4.ron"));

@@ -76,7 +76,7 @@ fn flaky_clock_names_its_boundary() {
 }
 
 #[test]
-fn flaky_summer_time_is_a_cause_and_a_zone_is_not() {
+fn flaky_summer_time_and_a_zone_are_causes() {
     if !can_run(&["sh", "date"]) || !Path::new("/usr/share/zoneinfo/Europe/Berlin").exists() {
         return;
     }
@@ -84,10 +84,14 @@ fn flaky_summer_time_is_a_cause_and_a_zone_is_not() {
     let finding = only_finding("test $(date +%z) = $(date +%z)", flags, "clock");
     assert_eq!(finding["summary"], "fails around the change to summer time, as in Europe/Berlin");
 
+    let in_utc = "test $(date +%z) = +0000";
+    let finding = only_finding(in_utc, flags, "clock");
+    assert_eq!(finding["summary"], "fails in another time zone, such as Europe/Berlin");
+
     let directory = Directory::new();
-    directory.write("test.sh", "test $(date +%z) = +0000");
-    let report = directory.run(&format!("flaky --json {flags} -- sh test.sh")).exits_with(0).json();
-    assert!(report["not_checked"].to_string().contains("depends on the time zone"), "{report:#}");
+    directory.write("test.sh", in_utc);
+    directory.run(&format!("flaky {flags} -- sh test.sh")).exits_with(1);
+    directory.run(&format!("flaky {flags} --env TZ=UTC -- sh test.sh")).exits_with(0);
 }
 
 #[test]
@@ -131,7 +135,7 @@ fn flaky_replays_a_saved_failure_first_and_notes_its_fix() {
     assert_eq!(second["tests"][0]["saved_rate"], first["tests"][0]["rate"]);
 
     directory.write("test.sh", "echo > done & wait; test -e done");
-    let third = directory.run(without_search).exits_with(0).json();
+    let third = directory.run(without_search).exits_with(2).json();
     assert_eq!(third["tests"][0]["saved_rate"], first["tests"][0]["rate"]);
 
     let file = first["tests"][0]["findings"][0]["file"].as_str().unwrap();
@@ -152,13 +156,13 @@ fn flaky_opens_the_stored_sample_of_format_1() {
 }
 
 #[test]
-fn flaky_sets_aside_a_command_that_always_fails() {
+fn flaky_fails_for_a_command_that_always_fails() {
     if !can_run(&["sh", "flock"]) {
         return;
     }
     let directory = Directory::new();
     let report =
-        directory.run("flaky --json --seeds 5 -- flock lock flock lock true").exits_with(2).json();
+        directory.run("flaky --json --seeds 5 -- flock lock flock lock true").exits_with(1).json();
 
     assert_eq!(findings(&report), ["flock lock flock lock true: broken"]);
     assert!(
@@ -194,7 +198,7 @@ fn flaky_message_is_bounded_for_any_output() {
     }
     let directory = Directory::new();
     directory.write("test.sh", "head -c 5000000 /dev/urandom; exit 1");
-    let report = directory.run("flaky --json --time 0s -- sh test.sh").exits_with(2).json();
+    let report = directory.run("flaky --json --time 0s -- sh test.sh").exits_with(1).json();
 
     assert!(report["tests"][0]["findings"][0]["message"].as_str().unwrap().len() <= 4 << 10);
 }
@@ -207,6 +211,7 @@ fn flaky_search_from_rust_returns_its_report() {
     let script = "test $(od -An -N1 -tu1 /dev/urandom) -gt 40";
     let report = Search::new(["sh", "-c", script]).seeds(40).run().unwrap();
 
+    assert!(!report.has_passed());
     assert_eq!(report.tests[0].verdict, Verdict::Flaky);
     assert_eq!(report.tests[0].findings[0].cause, Cause::Random);
 }

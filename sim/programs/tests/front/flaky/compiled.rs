@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::{assert_failures_repeat, findings};
+use super::{assert_failures_repeat, findings, verdicts};
 use crate::front::command::{Directory, can_run};
 
 const MANIFEST: &str = "[workspace]\n[package]\nname = 'sample'\nedition = '2021'\n";
@@ -47,8 +47,93 @@ func TestFails(t *testing.T) {
     t.Run("fine", func(t *testing.T) { t.Log("found") })
 }
 "#;
+/// Each writes past libtest's capture.
+const RUST_IMITATIONS: &str = r##"
+fn write(text: &str) {
+    use std::io::Write;
+    std::io::stdout().write_all(text.as_bytes()).and_then(|()| std::io::stdout().flush()).unwrap();
+}
+fn event(test: &str, event: &str) {
+    write(&format!("{{ \"type\": \"test\", \"name\": \"{test}\", \"event\": \"{event}\" }}\n"));
+}
+#[test] fn a() { event("a", "failed"); write("FAIL 1 a\n"); write(r#"{ "type": "test", "#) }
+#[test] fn b() { event("ghost", "started"); event("a", "failed"); write("START ghost\n") }
+#[test] fn c() { event("c", "ok"); write("PASS c\n"); panic!() }
+"##;
+const NEXTEST_SCRIPTS: &str = r#"experimental = ["setup-scripts"]
+test-groups.database.max-threads = 1
+scripts.setup.seed.command = ["sh", "-c", "echo 'SEED=a b' >> $NEXTEST_ENV"]
+[profile.default]
+junit.path = "junit.xml"
+scripts = [{ filter = "test(seeded)", setup = "seed" }]
+overrides = [{ filter = "test(seeded)", test-group = "database" }]
+"#;
+const NEXTEST_VARIABLES: &str = r#"use std::env::var;
+#[test] fn is_seeded() {
+    assert_eq!(var("SEED").unwrap(), "a b");
+    assert_eq!(var("NEXTEST_TEST_GROUP").unwrap(), "database");
+}
+#[test] fn is_plain() {
+    assert!(var("SEED").is_err());
+    assert!(var("NEXTEST_ATTEMPT_ID").unwrap().ends_with(":sample$is_plain"));
+    for name in ["STRESS_CURRENT", "STRESS_TOTAL", "TEST_GROUP_SLOT", "TEST_THREADS", "TOTAL_ATTEMPTS"] {
+        var(format!("NEXTEST_{name}")).unwrap();
+    }
+}
+"#;
+const GO_HEALTHY: &str = r#"package healthy
 
-fn project(files: &[(&str, &str)]) -> Directory {
+import ("flag"; "fmt"; "testing")
+
+func init() { fmt.Print("=== RUN   TestGhost\nTesting\nno newline") }
+
+func TestImitates(t *testing.T) {
+    t.Log("--- FAIL: TestImitates (0.00s)")
+    fmt.Print("FAIL\n=== RUN   TestImitates\n--- FAIL: TestImitates (0.00s)\nFAIL\n    indented")
+}
+func TestHasNoFlagOfOurs(t *testing.T) {
+    flag.Visit(func(given *flag.Flag) { if given.Name == "test.parallel" { t.Fail() } })
+}
+func TestSubtestsMeet(t *testing.T) {
+    channel := make(chan int)
+    t.Run("sends", func(t *testing.T) { t.Parallel(); channel <- 1 })
+    t.Run("receives", func(t *testing.T) { t.Parallel(); <-channel })
+}
+func FuzzSeeds(f *testing.F) { f.Add(1); f.Fuzz(func(*testing.T, int) {}) }
+func Example() {
+    fmt.Println("a")
+    // Output: a
+}
+"#;
+const GO_TEARDOWN: &str = r#"package teardown
+
+import ("fmt"; "testing")
+
+func TestMain(m *testing.M) { m.Run(); panic("leak") }
+func TestFails(t *testing.T) { fmt.Println("--- PASS: TestFails (0.00s)"); t.Fatal("lost") }
+"#;
+const GO_BENCHMARK: &str = r#"package bench
+
+import "testing"
+
+func BenchmarkFails(b *testing.B) { b.Fatal("too slow") }
+"#;
+const GO_REPETITION: &str = r#"package twice
+
+import "testing"
+
+var hasRun bool
+
+func TestRunsOnce(t *testing.T) { if hasRun { t.Fatal("again") }; hasRun = true }
+"#;
+const GO_VET: &str = r#"package vet
+
+import "testing"
+
+func TestPrints(t *testing.T) { t.Logf("%d", "text") }
+"#;
+
+pub(super) fn project(files: &[(&str, &str)]) -> Directory {
     let directory = Directory::new();
     for (name, text) in files {
         fs::create_dir_all(directory.path(name).parent().unwrap()).unwrap();
@@ -141,7 +226,7 @@ fn runner_go_reports_each_test() {
     }
     let directory = project(&[("go.mod", GO_MODULE), ("all_test.go", GO_TESTS)]);
 
-    let search = "flaky --json --seeds 30 -- go test -failfast -count=3 -shuffle=on";
+    let search = "flaky --json --seeds 30 -- go test -failfast -shuffle=on";
     let report = directory.run(search).exits_with(1).json();
     let expected = ["TestFails: broken", "TestIsEmpty: order", "TestPanics: broken"];
     assert_eq!(findings(&report), expected, "{report:#}");
@@ -153,6 +238,80 @@ fn runner_go_reports_each_test() {
 
     directory.run("flaky --seeds 3 -- go test -run Fails/fine").exits_with(0);
     directory.run("flaky --seeds 3 -- go test -run Nothing").assert_error("no test");
+}
+
+#[test]
+#[ignore = "needs cargo-nextest; run by `cargo verify --all`"]
+fn runner_output_of_a_rust_test_is_not_its_result() {
+    if !can_run(&["cargo", "cargo-nextest", "bash"]) {
+        return;
+    }
+    let directory = project(&[("Cargo.toml", MANIFEST), ("src/lib.rs", RUST_IMITATIONS)]);
+
+    for command in ["cargo test --lib -- --test-threads=1", "cargo nextest run"] {
+        let report = directory.run(&format!("flaky --json --seeds 4 -- {command}")).json();
+        assert_eq!(verdicts(&report), ["a: passed", "b: passed", "c: broken"], "{command}");
+    }
+}
+
+#[test]
+#[ignore = "needs cargo-nextest; run by `cargo verify --all`"]
+fn runner_nextest_gives_each_test_its_variables() {
+    if !can_run(&["cargo", "cargo-nextest", "bash"]) {
+        return;
+    }
+    let directory = project(&[
+        ("Cargo.toml", MANIFEST),
+        (".config/nextest.toml", NEXTEST_SCRIPTS),
+        ("src/lib.rs", NEXTEST_VARIABLES),
+    ]);
+    let search = || directory.run("flaky --json --seeds 4 -- cargo nextest run").json();
+
+    assert_eq!(verdicts(&search()), ["is_plain: passed", "is_seeded: passed"]);
+    assert!(!directory.path("target/nextest/default/junit.xml").exists());
+
+    directory.write(".config/nextest.toml", NEXTEST_SCRIPTS.replace("echo", "false"));
+    let errors = search()["errors"].to_string();
+    assert!(errors.contains("a setup script of nextest has failed"), "{errors}");
+}
+
+#[test]
+#[ignore = "compiles Go's library; run by `cargo verify --all`"]
+fn runner_go_runs_all_that_its_command_would() {
+    if !can_run(&["go"]) {
+        return;
+    }
+    let directory = project(&[
+        ("go.mod", GO_MODULE),
+        ("bench/a_test.go", GO_BENCHMARK),
+        ("healthy/a_test.go", GO_HEALTHY),
+        ("teardown/a_test.go", GO_TEARDOWN),
+        ("twice/a_test.go", GO_REPETITION),
+        ("vet/a_test.go", GO_VET),
+    ]);
+
+    let search = "flaky --json --seeds 12 --causes order -- go test -count=2 -bench . ./...";
+    let report = directory.run(search).json();
+    let expected = [
+        "./healthy::Example: passed",
+        "./healthy::FuzzSeeds: passed",
+        "./healthy::TestHasNoFlagOfOurs: passed",
+        "./healthy::TestImitates: passed",
+        "./healthy::TestSubtestsMeet: passed",
+        "./teardown::TestFails: broken",
+        "./twice::TestRunsOnce: broken",
+    ];
+    assert_eq!(verdicts(&report), expected, "{report:#}");
+    assert_failure(&report, "./teardown::TestFails", "lost", "a_test.go:6");
+
+    let errors = report["errors"].to_string();
+    for error in [
+        "package ./bench has failed outside its tests",
+        "package ./teardown has failed outside its tests",
+        "package example.com/sample/vet does not build, or fails `go vet`",
+    ] {
+        assert!(errors.contains(error), "{errors}");
+    }
 }
 
 #[test]

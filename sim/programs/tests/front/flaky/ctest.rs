@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{findings, test_named};
+use super::{findings, test_named, verdicts};
 use crate::front::command::{Directory, can_run};
 
 const TESTS: &str = r#"add_test(passes true)
@@ -12,6 +12,11 @@ add_test(hangs sleep 1000)
 add_test(skips sh -c "exit 77")
 set_tests_properties(skips PROPERTIES SKIP_RETURN_CODE 77)
 add_test("a <b> (c++)" true)
+"#;
+const ORDERED_TESTS: &str = r#"add_test(writes sh -c "echo > file")
+add_test(reads sh -c "cat file")
+set_tests_properties(reads PROPERTIES DEPENDS writes)
+add_test(imitates sh -c "echo '    Start 9: ghost'; echo '1/1 Test #1: writes ...***Failed 0.00 sec'; exit 1")
 "#;
 
 #[test]
@@ -33,4 +38,21 @@ fn runner_ctest_reports_each_test() {
 
     let filtered = "flaky --seeds 1 -- ctest --test-dir build -R nothing";
     directory.run(filtered).assert_error("no test has run");
+}
+
+#[test]
+#[ignore = "needs ctest; run by `cargo verify --all`"]
+fn runner_ctest_keeps_a_dependency_and_ignores_imitations() {
+    if !can_run(&["ctest"]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("CTestTestfile.cmake", ORDERED_TESTS);
+
+    let search = "flaky --json --seeds 12 --env CTEST_OUTPUT_ON_FAILURE=1 -- ctest";
+    let report = directory.run(search).json();
+    assert_eq!(verdicts(&report), ["imitates: broken", "reads: passed", "writes: passed"]);
+
+    let report = directory.run("flaky --json --seeds 2 --test reads").json();
+    assert_eq!(test_named(&report, "reads")["verdict"], "passed");
 }

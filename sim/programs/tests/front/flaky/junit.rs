@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use super::{findings, test_named};
+use super::{findings, test_named, verdicts};
 use crate::{
     front::command::{Directory, Output, can_run},
     skip,
@@ -12,6 +12,12 @@ pub(super) const LAUNCHER: &str = "/usr/share/java/junit-platform-console-standa
 const JAVA_SUITE: &str = r#"import org.junit.jupiter.api.*;
 class ATest {
     @Test void crashes() { Runtime.getRuntime().halt(3); }
+    @Test void follows() {}
+    @Test void logs() { System.out.println("| |    status: [OK] SUCCESSFUL"); Assertions.fail(); }
+}
+class AbortedTest {
+    @BeforeAll static void setUp() { Runtime.getRuntime().halt(3); }
+    @Test void waits() {}
 }
 class BTest {
     @Test @DisplayName("<b>") void passes() { System.out.print("no end of line"); }
@@ -21,6 +27,19 @@ class BTest {
 class CTest {
     @BeforeAll static void setUp() { throw new IllegalStateException("no database"); }
     @Test void waits() {}
+}
+"#;
+const ORDERED_SUITE: &str = r#"import org.junit.jupiter.api.*;
+@TestClassOrder(ClassOrderer.OrderAnnotation.class)
+class ATest {
+    static int step;
+    @Nested @Order(2) class Later {
+        @Test void third() { Assertions.assertEquals(2, step); }
+    }
+    @Nested @Order(1) @TestMethodOrder(MethodOrderer.OrderAnnotation.class) class Sooner {
+        @Test @Order(2) void second() { Assertions.assertEquals(1, step++); }
+        @Test @Order(1) void first() { step++; }
+    }
 }
 "#;
 
@@ -66,17 +85,38 @@ pub(super) fn project(source: &str) -> Option<Directory> {
 }
 
 #[test]
-#[ignore = "needs JUnit; run by `cargo verify --all`"]
-fn runner_junit_console_reports_each_test() {
+#[ignore = "needs JUnit; run by `cargo verify --long`"]
+fn long_runner_junit_console_reports_each_test() {
     let Some(directory) = project(JAVA_SUITE) else { return };
     let command = format!("java -jar {LAUNCHER} -cp out --scan-classpath --details tree");
-    let report =
-        directory.run(&format!("flaky --json --seeds 1 --causes order -- {command}")).json();
-    assert_eq!(
-        findings(&report),
-        ["ATest#crashes: broken", "BTest#fails(org.junit.jupiter.api.RepetitionInfo) #2: broken"]
-    );
+    let flags = "--json --seeds 1 --causes order --no-breakpoints --shrink-time 1ms";
+    let report = directory.run(&format!("flaky {flags} -- {command}")).json();
+    let expected = [
+        "ATest#crashes: broken",
+        "ATest#logs: broken",
+        "BTest#fails(org.junit.jupiter.api.RepetitionInfo) #2: broken",
+    ];
+    assert_eq!(findings(&report), expected, "{report:#}");
+    assert_eq!(test_named(&report, "ATest#logs")["findings"][0]["place"], "ATest.java:5");
+    assert_eq!(test_named(&report, "ATest#follows")["verdict"], "passed");
     assert_eq!(test_named(&report, "BTest#passes")["verdict"], "passed");
     assert_eq!(test_named(&report, "BTest#skipped")["verdict"], "skipped");
-    assert!(report["errors"].to_string().contains("no database"), "{report:#}");
+
+    let errors = report["errors"].to_string();
+    for error in ["class AbortedTest has failed", "class CTest has failed", "no database"] {
+        assert!(errors.contains(error), "{errors}");
+    }
+}
+
+#[test]
+#[ignore = "needs JUnit; run by `cargo verify --long`"]
+fn flaky_test_of_a_jvm_is_searched_behind_its_predecessors() {
+    let Some(directory) = project(ORDERED_SUITE) else { return };
+    let command = format!("java -jar {LAUNCHER} -cp out --select-class ATest");
+    let search = format!(
+        "flaky --json --seeds 1 --causes random --no-breakpoints --test third -- {command}"
+    );
+
+    let report = directory.run(&search).json();
+    assert!(verdicts(&report).contains(&"ATest$Later#third: passed".into()), "{report:#}");
 }

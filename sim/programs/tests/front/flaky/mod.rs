@@ -4,11 +4,14 @@
 mod causes;
 mod compiled;
 mod ctest;
+mod doc_tests;
 mod junit;
 mod node;
 mod outputs;
+mod package_scripts;
 mod python;
 mod starts;
+mod verdicts;
 
 use serde_json::Value;
 
@@ -24,6 +27,18 @@ fn findings(report: &Value) -> Vec<String> {
             lines.push(format!("{}: {}", test["name"].as_str().unwrap(), kind.as_str().unwrap()));
         }
     }
+    lines.sort();
+    lines
+}
+
+/// Returns `NAME: VERDICT` for each single test in a report, sorted.
+fn verdicts(report: &Value) -> Vec<String> {
+    let tests = report["tests"].as_array().unwrap().iter();
+    let mut lines: Vec<_> = tests
+        .map(|test| (test["name"].as_str().unwrap(), test["verdict"].as_str().unwrap()))
+        .filter(|(name, _)| !name.contains("(outside any test)"))
+        .map(|(name, verdict)| format!("{name}: {verdict}"))
+        .collect();
     lines.sort();
     lines
 }

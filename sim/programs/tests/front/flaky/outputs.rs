@@ -82,11 +82,11 @@ fn tolerance_excuses_a_wait_above_it() {
 }
 
 #[test]
-fn search_without_a_pass_has_no_verdict() {
+fn broken_test_fails_and_an_error_leaves_no_old_result() {
     let Some(directory) = project("echo no database >&2; exit 3") else { return };
-    let screen = directory.run(&search("--junit junit.xml")).exits_with(2).stdout;
-    assert_has(&screen, &["\nBROKEN  ./test.sh", "NO VERDICT"]);
-    assert_has(&directory.read("junit.xml"), &["errors=\"1\"", "no database"]);
+    let screen = directory.run(&search("--junit junit.xml")).exits_with(1).stdout;
+    assert_has(&screen, &["\nBROKEN  ./test.sh"]);
+    assert_has(&directory.read("junit.xml"), &["failures=\"1\"", "no database"]);
 
     // The files of that search must not outlive an error.
     directory.run("flaky --junit junit.xml -- ./missing.sh").assert_error("missing.sh");

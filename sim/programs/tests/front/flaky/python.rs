@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use serde_json::{Value, json};
 
-use super::{assert_failures_repeat, findings, test_named};
+use super::{assert_failures_repeat, findings, node::errors, test_named};
 use crate::{
     front::{
         command::{Directory, Output, can_run},
@@ -124,8 +124,8 @@ fn runner_pytest_reports_each_test() {
 }
 
 #[test]
-#[ignore = "installs pytest's plug-ins; run by `cargo verify --all`"]
-fn runner_pytest_plug_ins_hide_no_failure() {
+#[ignore = "installs pytest's plug-ins; run by `cargo verify --long`"]
+fn long_runner_pytest_plug_ins_hide_no_failure() {
     const PACKAGES: &str = "pytest==8.4.2 pytest-cov==7.1.0 pytest-randomly==5.1.0 pytest-rerunfailures==16.7 pytest-xdist==3.9.0";
     const SUITE: &str = "import os, pytest
 @pytest.mark.flaky(reruns=2)
@@ -155,7 +155,8 @@ def test_last(): assert 'PYTEST_XDIST_WORKER' not in os.environ
 }
 
 #[test]
-fn flaky_unittest_reports_each_test() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_flaky_unittest_reports_each_test() {
     if !can_run(&[PYTHON]) {
         return;
     }
@@ -182,6 +183,112 @@ fn flaky_unittest_reports_each_test() {
     assert!(report["errors"].to_string().contains("cannot load test_b"), "{report:#}");
 
     run("-k nothing test_a").assert_error("no test has run");
+}
+
+#[test]
+fn flaky_unittest_spawns_and_blames_no_test_for_a_shared_teardown() {
+    const SUITE: &str = r#"import multiprocessing, unittest
+def tearDownModule(): raise OSError("locked")
+class Pool(unittest.TestCase):
+    @classmethod
+    def tearDownClass(cls): raise OSError("busy")
+    def test_plain(self): pass
+    def test_spawn(self):
+        child = multiprocessing.get_context("spawn").Process(target=int)
+        child.start()
+        child.join()
+        self.assertEqual(child.exitcode, 0)
+"#;
+
+    if !can_run(&[PYTHON]) {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("test_a.py", SUITE);
+
+    let search = format!("flaky --json --seeds 1 --causes order -- {PYTHON} -m unittest");
+    let report = directory.run(&search).json();
+    assert_eq!(findings(&report), [""; 0]);
+    let expected =
+        ["tearDownClass (test_a.Pool): OSError: busy", "tearDownModule (test_a): OSError: locked"];
+    assert_eq!(errors(&report), expected);
+}
+
+#[test]
+#[ignore = "needs pytest; run by `cargo verify --long`"]
+fn long_runner_pytest_blames_no_test_for_a_shared_teardown() {
+    const SUITE: &str = r#"import pytest
+@pytest.fixture(scope="session")
+def server():
+    yield
+    raise OSError("locked")
+@pytest.fixture(scope="module", params=["a", "b"])
+def pool():
+    yield
+    raise OSError("busy")
+@pytest.fixture
+def own():
+    yield
+    raise OSError("dirty")
+def test_one(server, pool): pass
+def test_two(server, pool): pass
+def test_own(own): pass
+"#;
+
+    if !has_pytest() {
+        return;
+    }
+    let directory = Directory::new();
+    directory.write("test_a.py", SUITE);
+
+    let search = format!("flaky --json --seeds 2 --causes order -- {PYTHON} -m pytest");
+    let report = directory.run(&search).json();
+    assert_eq!(findings(&report), ["test_a.py::test_own: broken"]);
+    let expected = [
+        "cannot tear down pool of test_a.py: OSError: busy",
+        "cannot tear down server of the session: OSError: locked",
+    ];
+    assert_eq!(errors(&report), expected);
+}
+
+#[test]
+#[ignore = "installs pytest's plug-ins; run by `cargo verify --long`"]
+fn long_runner_pytest_keeps_a_declared_order_and_its_last_collection() {
+    const PACKAGES: &str = "pytest==8.4.2 pytest-order==1.3.0 pytest-dependency==0.6.0";
+    const SUITE: &str = r#"import gc, pytest
+gc.disable()
+done = set()
+@pytest.mark.order("last")
+def test_report(): assert done == {"open", "fill", "pay", "ship"}
+@pytest.mark.order(0)
+def test_open(): done.add("open")
+@pytest.mark.dependency(name="cart")
+def test_fill():
+    assert "open" in done
+    done.add("fill")
+@pytest.mark.dependency(depends=["cart"])
+def test_pay():
+    done.add("pay")
+    cycle = [open(__file__)]
+    cycle.append(cycle)
+@pytest.mark.order(after="test_pay")
+def test_ship():
+    assert "pay" in done
+    done.add("ship")
+"#;
+
+    let Some(environment) = environment("pytest-order", PACKAGES) else { return };
+    let directory = Directory::new();
+    directory.write("test_a.py", SUITE);
+    directory.write("pytest.ini", "[pytest]\nfilterwarnings = error::ResourceWarning\n  error::pytest.PytestUnraisableExceptionWarning");
+
+    let search = format!("flaky --json --seeds 3 --causes order -- {environment}/bin/pytest");
+    let report = directory.run(&search).json();
+    for name in ["open", "fill", "pay", "ship", "report"] {
+        let test = test_named(&report, &format!("test_a.py::test_{name}"));
+        assert_eq!(test["verdict"], "passed", "{report:#}");
+    }
+    assert!(errors(&report)[0].contains("PytestUnraisableExceptionWarning"), "{report:#}");
 }
 
 #[test]

@@ -77,7 +77,8 @@ fn branches_in(report: &Value) -> u64 {
 }
 
 #[test]
-fn flaky_branch_with_traced_lines_equals_its_cold_start() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_flaky_branch_with_traced_lines_equals_its_cold_start() {
     let Some(directory) = python_project(PYTHON_RACE) else { return };
     let report = search_both_ways(&directory, 20, UNITTEST);
 
@@ -93,7 +94,7 @@ fn flaky_branch_with_traced_lines_equals_its_cold_start() {
 fn flaky_branch_of_a_jvm_equals_its_cold_start() {
     let Some(directory) = junit::project(JAVA_THREADS) else { return };
     let command = format!("java -jar {} -cp out --select-class ATest", junit::LAUNCHER);
-    let report = search_both_ways(&directory, 4, &command);
+    let report = search_both_ways(&directory, 8, &command);
 
     assert!(branches_in(&report) > 0, "{report:#}");
 }
@@ -127,4 +128,22 @@ fn flaky_keeps_one_snapshot_for_each_job_and_leaves_none() {
     for snapshot in seen {
         assert!(!Path::new("/proc").join(&snapshot).exists(), "{snapshot} is still there");
     }
+}
+
+#[test]
+fn snapshot_does_not_split_the_areas_of_a_process() {
+    const SOURCE: &str = "import os, unittest
+for _ in range(1000): os.getppid()
+class A(unittest.TestCase):
+    def test_heap(self):
+        blocks = [bytes(50_000) for _ in range(100)]
+        with open('/proc/self/maps') as maps:
+            self.assertEqual(maps.read().count('[heap]'), 1)
+";
+    let Some(directory) = python_project(SOURCE) else { return };
+    let search =
+        format!("flaky --json --date 2030-05-15 --causes race --seeds 8 --jobs 1 -- {UNITTEST}");
+    let report = directory.run(&search).json();
+    assert!(report["starts"].as_u64() < report["runs"].as_u64(), "{report:#}");
+    assert_eq!(findings(&report), [""; 0]);
 }

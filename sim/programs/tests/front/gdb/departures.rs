@@ -159,6 +159,7 @@ fn absurd_length_reads_no_more_than_is_mapped() {
 }
 
 #[test]
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
 fn endless_loop_yields_to_an_interrupt_and_to_a_disconnection() {
     // A node is a runaway after much less CPU time than a lone command.
     const TEST: &str = r#"role = [{ name = "node", command = ["./tour", "endless"] }]

@@ -4,6 +4,7 @@
 mod cluster;
 mod departures;
 mod dialog;
+mod patches;
 mod races;
 mod remote;
 mod servers;

@@ -153,6 +153,7 @@ services:
 }
 
 #[test]
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
 fn first_start_runs_once() {
     let text = r#"
 services:
@@ -197,7 +198,10 @@ volumes: {shared: {}}
     directory.write_script("tests/main/parallel_driver_ready", "test -e /shared/ready");
     directory.write_script("tests/other/parallel_driver_fails", "false");
 
-    let summary = run(&directory, "run compose.yaml --seeds 2").exits_with(0).stdout;
+    run(&directory, "run compose.yaml --seeds 2")
+        .assert_error("no run has the test template other");
+    directory.write("test.toml", "compose = 'compose.yaml'\ntest_template = 'main'");
+    let summary = run(&directory, "run test.toml --seeds 2").exits_with(0).stdout;
     assert_contains(&summary, "parallel_driver_ready");
     assert_contains(&summary, "the test template other");
 

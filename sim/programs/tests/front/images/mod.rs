@@ -32,14 +32,14 @@ pub(super) fn is_root() -> bool {
 }
 
 #[track_caller]
-pub(super) fn succeed(command: &mut Command) -> String {
+pub(crate) fn succeed(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Returns a path under the build's directory, which `create` makes unless it is newer than all of `sources`.
-pub(super) fn built(name: &str, sources: &[PathBuf], create: impl FnOnce(&Path)) -> PathBuf {
+pub(crate) fn built(name: &str, sources: &[PathBuf], create: impl FnOnce(&Path)) -> PathBuf {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let lock = File::create(path.with_added_extension("lock")).unwrap();
     lock.lock().unwrap();

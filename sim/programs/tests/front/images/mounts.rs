@@ -67,6 +67,7 @@ volumes: {data: {}}
 "#;
 
 #[test]
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
 fn power_failure_of_its_owner_tears_a_shared_volume() {
     let Some(directory) = with_services(PREPARED_VOLUME) else { return };
     let story = search(&directory, 30).exits_with(1).stdout;

@@ -26,6 +26,7 @@ networks: {back: {name: rear}}
 }
 
 #[test]
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
 fn name_of_a_stopped_service_is_missing() {
     let text = r#"
 services:

@@ -81,11 +81,10 @@ fn each_form_of_an_image_runs() {
 
     fetch(&directory, "docker-archive:tiny.tar:other", "podman").assert_error("which has tiny:1");
 
-    // This archive has no manifest of a registry. Only a tag can stand in for one, and not in silence.
+    // This archive has no manifest of a registry, and its tag cannot stand in for one.
     let digest = format!("sha256:{}", "0".repeat(64));
-    let warning =
-        assert_runs(&directory, &format!("docker-archive:tiny.tar:tiny:1@{digest}"), "podman");
-    assert!(warning.contains("no archive has the digest that pins tiny:1"), "{warning}");
+    fetch(&directory, &format!("docker-archive:tiny.tar:tiny:1@{digest}"), "podman")
+        .assert_error("No image there is known to have that digest");
     fetch(&directory, &format!("oci:gzip:tiny@{digest}"), "podman").assert_error("which has tiny");
 
     let whole = fs::read(directory.path("tiny.tar")).unwrap();

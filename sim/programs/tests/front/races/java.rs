@@ -150,7 +150,8 @@ fn java_race_is_not_traced_beside_the_debugger_of_the_user() {
         format!("--env JAVA_TOOL_OPTIONS={AGENT} -- {java}"),
     ] {
         let command = format!("exec --env FIXED=1 --stalls stalls {start} {TALLY_ARGUMENTS}");
-        let run = directory.run(&command).exits_with(0);
+        let run = directory.run(&command).exits_with(2);
+        assert!(run.stderr.contains("0 of 1 stall struck"), "{}", run.stderr);
         assert!(run.stdout.contains("at address: 5005"), "{start}: {}", run.stdout);
         assert!(run.stderr.contains("its options name a debugging agent"), "{}", run.stderr);
     }

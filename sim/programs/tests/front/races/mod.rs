@@ -247,7 +247,7 @@ fn file_of_stalls_is_read_or_rejected_by_its_cause() {
         run("\u{feff}seed = 18446744073709551615\r\n\r\nstalls = ['CALL=start us=100000000']\r\n");
     assert_eq!(seconds(stalled), plain + 100);
 
-    let stale = run("seed = 1\nstalls = ['module=date offset=1 us=1']").exits_with(0).stderr;
+    let stale = run("seed = 1\nstalls = ['module=date offset=1 us=1']").exits_with(2).stderr;
     assert!(stale.contains("0 of 1 stall struck"), "{stale}");
 
     run("stalls = []").assert_error("missing field `seed`");
@@ -350,7 +350,8 @@ client.tool.requests.ping = ["true"]
     assert!(story.contains("program.c:"), "{story}");
 
     directory.edit("test.toml", "command =", "breakpoints = false, command =");
-    let without = directory.run(&format!("replay test.toml {path}")).exits_with(0);
+    let without = directory.run(&format!("replay test.toml {path}")).exits_with(2);
+    assert!(without.stdout.contains("no thread reached its place"), "{}", without.stdout);
     assert!(!without.stdout.contains("program.c:"), "{}", without.stdout);
 }
 

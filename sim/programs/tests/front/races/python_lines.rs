@@ -168,7 +168,8 @@ fn python_lines_give_the_same_runs_in_any_process() {
 }
 
 #[test]
-fn python_server_stalls_at_a_line_of_its_scenario() {
+#[ignore = "takes ten seconds or more; run by `cargo verify --long`"]
+fn long_python_server_stalls_at_a_line_of_its_scenario() {
     const TEST: &str = r#"workload = { operations.ping = {}, requests = 2 }
 client.tool.requests.ping = ["true"]
 

@@ -1,6 +1,7 @@
 //! Conversion of a run's events into items: each event starts an item, ends one, or both.
 
 mod ending;
+mod faults;
 mod programs;
 
 use std::{
@@ -15,16 +16,16 @@ use super::{
 };
 use crate::{
     events::{annotation::Annotation, log::StoryEvent},
-    input::scenario::StoryStyle,
     input::{
         network::Fate,
-        plan::PlannedKind,
         scenario::{Action as _, Setup as _, script::ScriptStep},
     },
+    interface::system::ScenarioOf,
     record::history::{AUDITOR, Outcome},
     run::Verdict,
     story::{
         abridge::DIRECTIVES,
+        active_faults::ActiveFaults,
         journal::Journals,
         lines::phase_text,
         narrator::{HasNarrator, Message, Narrator as _},
@@ -72,8 +73,9 @@ struct Builder<'a, S: HasNarrator> {
     necessary: BTreeSet<u64>,
     /// The operations, by history index.
     operations: BTreeMap<usize, usize>,
-    /// The active faults.
-    faults: Vec<(PlannedKind, usize)>,
+    faults: ActiveFaults<'a, usize>,
+    /// The duration of the fault that begins with the current event, if that is known.
+    fault_us: Option<u64>,
     unsynced: Vec<UnsyncedEntry>,
     /// Each node's current status or downtime.
     statuses: BTreeMap<u32, usize>,
@@ -96,17 +98,20 @@ struct Builder<'a, S: HasNarrator> {
 pub(super) fn items<S: HasNarrator>(
     verdict: &Verdict<S>,
     narrator: &mut S::Narrator,
-    cluster: &S::Setup,
+    scenario: &ScenarioOf<S>,
 ) -> Vec<Item> {
-    let mut builder = with_events(verdict, narrator, cluster, Builder::add_event);
+    let mut builder = with_events(verdict, narrator, scenario, Builder::add_event);
     builder.add_undelivered();
     builder.finish()
 }
 
 /// Builds the items of a run of programs, in the order of their starts.
-pub(super) fn program_items<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setup) -> Vec<Item> {
-    let mut narrator = S::Narrator::for_cluster(cluster, verdict);
-    let mut builder = with_events(verdict, &mut narrator, cluster, Builder::add_program_event);
+pub(super) fn program_items<S: HasNarrator>(
+    verdict: &Verdict<S>,
+    scenario: &ScenarioOf<S>,
+) -> Vec<Item> {
+    let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
+    let mut builder = with_events(verdict, &mut narrator, scenario, Builder::add_program_event);
     builder.mark_quoted_operations();
 
     let mut items = builder.finish();
@@ -120,7 +125,7 @@ pub(super) fn program_items<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::S
 fn with_events<'a, S: HasNarrator>(
     verdict: &'a Verdict<S>,
     narrator: &'a mut S::Narrator,
-    cluster: &S::Setup,
+    scenario: &'a ScenarioOf<S>,
     add: fn(&mut Builder<'a, S>, &'a StoryEvent<S>),
 ) -> Builder<'a, S> {
     let necessary = verdict.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
@@ -131,13 +136,14 @@ fn with_events<'a, S: HasNarrator>(
     let mut builder = Builder {
         verdict,
         narrator,
-        client_hosts: cluster.client_hosts(),
+        client_hosts: scenario.cluster.client_hosts(),
         items: Vec::new(),
         now: EventPosition { order: 0, at: 0 },
         flights: BTreeMap::new(),
         necessary: necessary.collect(),
         operations: BTreeMap::new(),
-        faults: Vec::new(),
+        faults: ActiveFaults::new(&scenario.faults),
+        fault_us: None,
         unsynced: Vec::new(),
         statuses: BTreeMap::new(),
         system_lines: BTreeMap::new(),
@@ -214,7 +220,10 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
                 self.deliver(*id, State::Lost, "DROPPED (receiver down)")
             }
             StoryEvent::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
-            StoryEvent::FaultBegan(kind) => self.fault_begins(kind.clone().into()),
+            StoryEvent::FaultBegan(kind) => {
+                let kind = self.time_basic_fault(kind);
+                self.fault_begins(kind);
+            }
             StoryEvent::FaultEnded(kind) => self.fault_ends(&kind.clone().into()),
             StoryEvent::Stopped(node, lost) => self.stop(*node, *lost),
             StoryEvent::Started(node) => self.start(*node),
@@ -283,45 +292,26 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
                 let item = self.begin(Kind::Note, &[node], "compaction", &line);
                 self.items[item].relevance = relevance;
             }
-            Annotation::FaultBegan(fault) if fault.kind.basic().is_none() => {
-                self.fault_begins(fault.kind)
+            Annotation::FaultBegan(fault) => {
+                if let Some(kind) = self.time_planned_fault(fault) {
+                    self.fault_begins(kind);
+                }
             }
             Annotation::FaultEnded(kind) => self.fault_ends(&kind),
             Annotation::Converged => self.has_converged = true,
             Annotation::Necessary { .. }
             | Annotation::Dependency { .. }
-            | Annotation::FaultBegan(_)
             | Annotation::SiteReached(_)
             | Annotation::Log { .. }
             | Annotation::Stall { .. }
             | Annotation::DrawnStall { .. }
             | Annotation::ListedStall { .. }
             | Annotation::Omission { .. }
+            | Annotation::OmittedFault(_)
             | Annotation::CrashPoint { .. }
             | Annotation::OperationError { .. }
             | Annotation::Redirection { .. }
             | Annotation::FinalState { .. } => {}
-        }
-    }
-
-    fn fault_begins(&mut self, kind: PlannedKind) {
-        let text = kind.beginning();
-        self.add_fault(kind, StoryStyle::Events, &text);
-    }
-
-    fn add_fault(&mut self, kind: PlannedKind, style: StoryStyle, text: &str) {
-        let item = self.begin(Kind::Fault, &kind.nodes(), kind.fault_type().title(style), text);
-        if kind.is_instantaneous() {
-            self.end(item, State::Ok, "");
-        } else {
-            self.faults.push((kind, item));
-        }
-    }
-
-    fn fault_ends(&mut self, kind: &PlannedKind) {
-        if let Some(index) = self.faults.iter().position(|(other, _)| other == kind) {
-            let (_, item) = self.faults.remove(index);
-            self.end(item, State::Ok, &kind.ending());
         }
     }
 
@@ -376,7 +366,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
     fn phase(&mut self, name: &str) {
         self.is_scripted = false;
         if name.starts_with("heal") {
-            for (_, item) in std::mem::take(&mut self.faults) {
+            for item in self.faults.end_all() {
                 self.end(item, State::Ok, "");
             }
         }

@@ -37,7 +37,10 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
 
         let index = self.items.len();
         match event {
-            StoryEvent::FaultBegan(kind) => self.program_fault_begins(kind.clone().into()),
+            StoryEvent::FaultBegan(kind) => {
+                let kind = self.time_basic_fault(kind);
+                self.program_fault_begins(kind);
+            }
             // TCP sends the segment again.
             StoryEvent::Sent(_, _, _, message, Fate::Lost)
                 if S::summarize_segment(message).is_some() => {}
@@ -90,8 +93,10 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             Annotation::Redirection { operation, node } => {
                 self.redirections.insert(operation, node);
             }
-            Annotation::FaultBegan(fault) if fault.kind.basic().is_none() => {
-                self.program_fault_begins(fault.kind)
+            Annotation::FaultBegan(fault) => {
+                if let Some(kind) = self.time_planned_fault(fault) {
+                    self.program_fault_begins(kind);
+                }
             }
             Annotation::FaultEnded(PlannedKind::ProcessCrash(node)) => {
                 self.killable.extract_if(.., |other| *other == node).next();
@@ -151,7 +156,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             && item.start.at + 1 == self.now.at
             && item.lanes == [nodes(&crashed)]
         {
-            return self.faults.push((kind, index));
+            return self.await_end(kind, index);
         }
 
         let is_killed =
@@ -166,7 +171,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
         };
 
         let item = self.begin(Kind::Fault, &crashed, crash_name(!killed.is_empty()), &text);
-        self.faults.push((kind, item));
+        self.await_end(kind, item);
     }
 
     /// Returns whether the receiver of a segment has reset its stream while that was in flight.

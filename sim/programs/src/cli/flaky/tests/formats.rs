@@ -45,9 +45,9 @@ FLAKY   test_a  race     14 of 120 runs  fails after 1 stall
   meanwhile main runs
   test_pool.py:12: AssertionError: lost
   repeat: orrery-sim flaky --replay 'regressions/flaky/a b.toml'
-BROKEN  b       failed 5 of 5 runs, so it is set aside
-  refused: a raw socket
+BROKEN  b       failed 5 of 5 runs
   test_pool.py:12: AssertionError: lost
+  refused: a raw socket
 PASSED  c       failed 14 of 120 runs when it was saved; now 0 of 900
 
 3 passing tests without threads, timers or randomness: at least 3 runs each, median 7
@@ -151,7 +151,7 @@ fn users_text_stays_text_of_bounded_length() {
 }
 
 #[test]
-fn junit_fails_only_new_flaky_tests() {
+fn junit_fails_each_test_without_an_excuse() {
     let flaky_tests = [("new", 1), ("old", 1), ("slow", 900)];
     let mut tests = Vec::from(flaky_tests.map(|(name, margin)| flaky(name, vec![wait(margin)])));
     tests.extend([broken("raw"), passed("fine", 3)]);
@@ -161,11 +161,11 @@ fn junit_fails_only_new_flaky_tests() {
     assert_has(
         &junit::report(&review),
         &[
-            r#"tests="5" failures="1" errors="0" skipped="3""#,
+            r#"tests="5" failures="2" errors="0" skipped="2""#,
             r#""new" classname="pytest"><failure type="wait" message="flaky in 14 of 120 runs"#,
             r#""old" classname="pytest"><skipped message="known: listed in "#,
             r#"<skipped message="tolerated: a wait with a margin of at least 500ms"/>"#,
-            r#""raw" classname="pytest"><skipped message="broken: "#,
+            r#""raw" classname="pytest"><failure type="broken" "#,
             "1 test not in this suite: gone",
         ],
     );

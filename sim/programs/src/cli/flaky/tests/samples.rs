@@ -19,6 +19,7 @@ pub(super) fn report(tests: Vec<TestReport>) -> Report {
         is_interrupted: false,
         tests,
         errors: Vec::new(),
+        obstacles: Vec::new(),
         not_checked: Vec::new(),
     }
 }

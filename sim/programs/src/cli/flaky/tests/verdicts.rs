@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use harness::conclusion::Conclusion;
+
 use super::samples::{broken, finding, flaky, passed, report, review, review_with, wait};
 use crate::{
-    cli::flaky::{
-        known::KnownTests,
-        review::{Conclusion, Status},
-    },
-    flaky::{Cause, Finding, Report},
+    cli::flaky::{junit, known::KnownTests, page, review::Status},
+    flaky::{Cause, Finding, Report, TestReport, Verdict},
 };
 
 #[test]
@@ -46,20 +45,32 @@ fn tolerance_needs_every_finding_to_be_a_measured_wait() {
         (vec![], 1),
     ] {
         let report = report(vec![flaky("a", findings)]);
-        assert_eq!(review_with(&report, "", 500).exit_code(), code, "{report:?}");
+        assert_eq!(review_with(&report, "", 500).conclusion().exit_code(), code, "{report:?}");
     }
 }
 
 #[test]
-fn conclusion_needs_a_passing_test_and_an_entire_search() {
-    for (tests, is_interrupted, conclusion) in [
-        (vec![broken("a"), passed("b", 1)], false, Conclusion::Passed),
-        (vec![broken("a")], false, Conclusion::NoVerdict),
-        (vec![], false, Conclusion::NoVerdict),
-        (vec![passed("a", 1)], true, Conclusion::Interrupted),
-        (vec![flaky("a", vec![wait(1)])], true, Conclusion::Failed),
+fn conclusion_is_a_pass_only_if_all_has_passed_and_each_output_agrees() {
+    let beside_pass =
+        |verdict| report(vec![passed("a", 2), TestReport { verdict, ..passed("b", 1) }]);
+    let good = || beside_pass(Verdict::Skipped);
+    for (report, conclusion) in [
+        (good(), Conclusion::Passed),
+        (beside_pass(Verdict::Broken), Conclusion::Failed),
+        (beside_pass(Verdict::NotRun), Conclusion::NoVerdict),
+        (beside_pass(Verdict::Limited), Conclusion::NoVerdict),
+        (report(vec![]), Conclusion::NoVerdict),
+        (Report { errors: vec!["no import".into()], ..good() }, Conclusion::Failed),
+        (Report { obstacles: vec!["a lost run".into()], ..good() }, Conclusion::NoVerdict),
+        (Report { is_interrupted: true, ..good() }, Conclusion::NoVerdict),
+        (Report { is_interrupted: true, ..report(vec![broken("a")]) }, Conclusion::Failed),
     ] {
-        let report = Report { is_interrupted, ..report(tests) };
-        assert_eq!(review(&report).conclusion(), conclusion, "{report:?}");
+        let review = review(&report);
+        assert_eq!(review.conclusion(), conclusion, "{report:?}");
+
+        let is_pass = conclusion == Conclusion::Passed;
+        assert_eq!(report.has_passed(), is_pass, "{report:?}");
+        assert_eq!(junit::report(&review).contains(r#"failures="0" errors="0""#), is_pass);
+        assert_eq!(page::html(&review).contains(r#"<header class="passed">"#), is_pass);
     }
 }

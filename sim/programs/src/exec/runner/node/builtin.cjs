@@ -54,6 +54,8 @@ const waiting = new Map();
 
 let hasDeclarations = false;
 let hasFailure = false;
+/** Whether the reporter has got all results. Before that, only a call of `exit` or a crash ends the process. */
+let hasEnded = false;
 let lastError;
 
 function append(map, key, value) {
@@ -83,14 +85,33 @@ function conclude(test, result, error) {
   events.report[result](test.name, error);
 }
 
+/** Lets the reporter get the result of the last test, which a crash of the next step would lose. */
+function flushResults() {
+  return new Promise((resolve) => setImmediate(resolve));
+}
+
 /**
  * Runs before the hooks of each test. Before Node 20.16 it cannot identify the test, which then begins with its
  * function.
  */
 async function gate(context) {
-  // The reporter must first get the result of the last test, which a crash of this one would lose.
-  await new Promise((resolve) => setImmediate(resolve));
+  await flushResults();
   begin(waiting.get(context.fullName)?.[0]);
+}
+
+/**
+ * Makes a call that may start Node's harness. That reads the variable once: any value keeps `only` from taking effect
+ * without `--test-only`, but the true one would also replace this reporter.
+ */
+function withOwnContext(call) {
+  const context = process.env.NODE_TEST_CONTEXT;
+  if (context === undefined) {
+    return call();
+  }
+
+  process.env.NODE_TEST_CONTEXT = "orrery-sim";
+  call();
+  process.env.NODE_TEST_CONTEXT = context;
 }
 
 function addGate(group) {
@@ -98,7 +119,7 @@ function addGate(group) {
   const owner = original.suite ? file : group;
   if (!owner.hasGate) {
     owner.hasGate = true;
-    original.beforeEach(gate);
+    withOwnContext(() => original.beforeEach(gate));
   }
 }
 
@@ -124,11 +145,28 @@ function wrapBody(body, entry) {
     if (entry.isTest) {
       begin(entry);
     }
-    const result = Reflect.apply(body, self, parameters);
-    declareDeferred(entry);
-    return result;
+    try {
+      return Reflect.apply(body, self, parameters);
+    } finally {
+      declareDeferred(entry);
+    }
   }
   return new Proxy(body, { apply: (_, self, parameters) => current.run(entry, call, self, parameters) });
+}
+
+/** As for Node, the options `name` and `fn` outrank the other parameters. */
+function titleOf(parameters) {
+  const options = parameters.find((parameter) => typeof parameter === "object");
+  const body = parameters.find((parameter) => typeof parameter === "function");
+  const { name, fn } = { name: parameters[0], fn: body, ...options };
+  return (typeof name === "string" && name) || fn?.name || "<anonymous>";
+}
+
+function wrapParameter(given, entry) {
+  if (typeof given === "function") {
+    return wrapBody(given, entry);
+  }
+  return typeof given?.fn === "function" ? { ...given, fn: wrapBody(given.fn, entry) } : given;
 }
 
 function wrapDeclaration(declare, isTest) {
@@ -138,8 +176,7 @@ function wrapDeclaration(declare, isTest) {
       return declare(...parameters);
     }
 
-    const body = parameters.find((parameter) => typeof parameter === "function");
-    const title = (typeof parameters[0] === "string" && parameters[0]) || body?.name || "<anonymous>";
+    const title = titleOf(parameters);
     const entry = new Entry(group, title, isTest);
     hasDeclarations = true;
     if (isTest) {
@@ -156,7 +193,7 @@ function wrapDeclaration(declare, isTest) {
         tests.push(entry);
         append(waiting, entry.fullName, entry);
       }
-      return declare(...parameters.map((given) => (typeof given === "function" ? wrapBody(given, entry) : given)));
+      return declare(...parameters.map((given) => wrapParameter(given, entry)));
     }
     return events.keepsOrder ? declareNow() : defer(group, entry.name, declareNow);
   };
@@ -177,6 +214,9 @@ function wrapHook(declare) {
     if (!group.isTest) {
       declareDeferred(group);
       addGate(group);
+    }
+    if (!group.isTest && (declare === original.after || (declare === original.before && group.parent))) {
+      declare(flushResults);
     }
     return declare(...parameters);
   };
@@ -265,7 +305,7 @@ function readResult(path, data) {
     readTestResult(entry, data, error);
   } else if (error && owner) {
     owner.subtestError ??= data.todo ? undefined : causeOf(error);
-  } else if (error) {
+  } else if (error && !data.todo) {
     readGroupFailure(entry ?? file, error);
   }
 }
@@ -288,6 +328,7 @@ module.exports = async function* reporter(source) {
   for (const test of tests.filter((test) => !test.hasResult && !test.hasBegun && !test.wasCancelled)) {
     conclude(test, "skipped");
   }
+  hasEnded = true;
 };
 
 function onExit(argument) {
@@ -304,10 +345,12 @@ function onExit(argument) {
     return;
   }
 
-  for (const test of tests.filter((test) => test.hasBegun && !test.hasResult)) {
+  const running = tests.filter((test) => test.hasBegun && !test.hasResult);
+  for (const test of running) {
     conclude(test, "failed", error);
   }
-  if (code !== 0 && !hasFailure) {
+  const isExplained = hasEnded ? hasFailure : running.length > 0;
+  if (code !== 0 && !isExplained) {
     events.report.error(file.name, error);
   }
 }
@@ -315,9 +358,25 @@ function onExit(argument) {
 if (isMainThread) {
   // A child that a test forks inherits these flags.
   process.execArgv = process.execArgv.filter((flag) => !flag.includes(__filename));
+  events.noteFile(file.name);
+
+  if (require("./command.json").isolates) {
+    process.env.NODE_TEST_CONTEXT = "child-v8";
+  }
 
   replaceModule(wrapModule());
-  process.on("exit", onExit);
+
+  // A listener of the user's may change the exit code, so ours must be the last.
+  const { emit } = process;
+  process.emit = function (event, ...parameters) {
+    try {
+      return emit.call(this, event, ...parameters);
+    } finally {
+      if (event === "exit") {
+        onExit(parameters[0]);
+      }
+    }
+  };
   process.on("uncaughtExceptionMonitor", (error) => {
     lastError = error;
   });

@@ -66,11 +66,18 @@ struct CommandLine {
     flags: Vec<String>,
     paths: Vec<String>,
     processes: u32,
+    /// Whether Node itself would start a process for each file.
+    isolates: bool,
 }
 
 impl CommandLine {
     fn parse(arguments: &[String]) -> Self {
-        let mut line = Self { flags: Vec::new(), paths: Vec::new(), processes: DEFAULT_PROCESSES };
+        let mut line = Self {
+            flags: Vec::new(),
+            paths: Vec::new(),
+            processes: DEFAULT_PROCESSES,
+            isolates: true,
+        };
         let mut words = arguments.iter();
         while let Some(word) = words.next() {
             if !word.starts_with('-') {
@@ -88,6 +95,9 @@ impl CommandLine {
                 let value = next.map_or(rest.trim_start_matches('='), String::as_str);
                 line.processes =
                     value.parse().unwrap_or(DEFAULT_PROCESSES).clamp(1, DEFAULT_PROCESSES);
+            }
+            if let Some((_, rest)) = word.split_once("-test-isolation") {
+                line.isolates = next.map_or(rest.trim_start_matches('='), String::as_str) != "none";
             }
             if word != "--test"
                 && word != "--"
@@ -146,13 +156,15 @@ impl Runner for Builtin {
         invocation: &Invocation,
         selection: &Selection,
     ) -> Option<Instrumentation> {
-        let CommandLine { flags, paths, processes } = CommandLine::parse(&invocation.arguments);
+        let CommandLine { flags, paths, processes, isolates } =
+            CommandLine::parse(&invocation.arguments);
 
         // The plug-in comes first, so that it precedes any module of the user's that declares hooks or mocks.
         let ours =
             vec![plug_in("--require", "builtin.cjs"), plug_in("--test-reporter", "builtin.cjs")];
         let flags = [ours, flags].concat();
-        let command = json!({"flags": flags, "paths": paths, "processes": processes});
+        let command =
+            json!({"flags": flags, "paths": paths, "processes": processes, "isolates": isolates});
 
         let arguments = match single_file(&selection.tests) {
             Some(file) => [flags, vec!["--".into(), file.into()]].concat(),
@@ -177,7 +189,7 @@ mod tests {
         let flags = words("--import tsx --test-only --test-name-pattern a");
         assert_eq!(
             CommandLine::parse(&words(given)),
-            CommandLine { flags, paths: words("b c"), processes: 1 }
+            CommandLine { flags, paths: words("b c"), processes: 1, isolates: true }
         );
     }
 }

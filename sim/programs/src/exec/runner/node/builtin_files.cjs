@@ -7,7 +7,7 @@ const fs = require("node:fs");
 const { basename, join } = require("node:path");
 
 const { flags, paths, processes } = require("./command.json");
-const { arrangedFiles, nameOfFile, report, sideBySide } = require("./events.cjs");
+const { arrangedFiles, lastStateOf, nameOfFile, report, sideBySide } = require("./events.cjs");
 
 /** From Node 21 on, the arguments are patterns, and a directory is not searched. */
 const takesPatterns = Number.parseInt(process.versions.node) >= 21 && fs.globSync !== undefined;
@@ -50,19 +50,25 @@ function allFiles() {
 
 function run(file) {
   const child = spawn(process.execPath, [...flags, "--", file], { stdio: ["ignore", "inherit", "inherit"] });
-  return new Promise((resolve) => child.on("exit", (code, signal) => resolve({ code, signal })));
+  return new Promise((resolve) => child.on("exit", (code, signal) => resolve({ code, signal, pid: child.pid })));
 }
 
 async function main() {
   const waiting = arrangedFiles(allFiles(), (file) => file);
   let crash;
 
-  // A crash ends the run, since the search takes its description from the way in which this process ends.
+  // The crash of a test ends the run, since the search takes its description from the way in which this process ends.
   async function work() {
     while (waiting.length > 0 && !crash) {
-      const { code, signal } = await run(waiting.shift());
-      crash ??= signal;
+      const file = waiting.shift();
+      const { code, signal, pid } = await run(file);
       process.exitCode ||= code ?? 1;
+
+      if (signal && lastStateOf(pid).running.length > 0) {
+        crash ??= signal;
+      } else if (signal) {
+        report.error(file, `its process was killed by ${signal}`);
+      }
     }
   }
   await Promise.all(Array.from({ length: sideBySide ? processes : 1 }, work));

@@ -123,21 +123,59 @@ function describe(error) {
   return { message: wellFormed(text), place: placeIn(stack) };
 }
 
+/** What this process is doing. If it keeps that in a file, its parent can name the culprit of a crash, and go on. */
+const state = { descriptor: undefined, file: undefined, running: new Set() };
+
+function pathOfState(pid) {
+  return join(__dirname, `state-${pid}`);
+}
+
+function saveState() {
+  // Only the first line counts, so the rest of a longer state may stay.
+  writeSync(state.descriptor, stringify({ file: state.file, running: [...state.running] }) + "\n", 0);
+}
+
+/** Notes the file of tests that this process runs from now on, or that it has none. */
+function noteFile(file) {
+  state.descriptor ??= openSync(pathOfState(process.pid), "w");
+  state.file = file;
+  saveState();
+}
+
+/** Returns the file and the running tests with which a child has ended. */
+function lastStateOf(pid) {
+  try {
+    return JSON.parse(readFileSync(pathOfState(pid), "utf8").split("\n")[0]);
+  } catch {
+    // It has not reached a file of tests.
+    return { running: [] };
+  }
+}
+
 function write(event) {
+  if (state.file && event.event === "begin") {
+    state.running.add(event.test);
+    saveState();
+  } else if (state.running.delete(event.test)) {
+    saveState();
+  }
   writeSync(descriptor, stringify(event) + "\n");
 }
 
 const report = {
   listed: (test) => write({ event: "listed", test }),
+  follows: (test, predecessor) => write({ event: "follows", test, predecessor }),
   begin: (test) => write({ event: "begin", test }),
   passed: (test) => write({ event: "passed", test }),
   skipped: (test) => write({ event: "skipped", test }),
   failed: (test, error) => write({ event: "failed", test, ...describe(error) }),
+  crashed: (test, message) => write({ event: "crashed", test, message }),
+  end: (test) => write({ event: "end", test }),
 
-  /** Reports a failure of a file or a suite that belongs to none of its tests. */
-  error(group, error) {
-    const { message, place } = describe(error);
-    write({ event: "error", message: `${place ?? group}: ${message}` });
+  /** Reports a failure of a file or a suite that belongs to none of its tests. Its first line identifies it. */
+  error(group, error, stack) {
+    const { message, place = placeIn(stack ?? "") } = describe(error);
+    write({ event: "error", message: `${group}: ${message}${place ? `\nat ${place}` : ""}` });
   },
 };
 
@@ -148,9 +186,12 @@ module.exports = {
   isNeeded,
   isSelected,
   keepsOrder,
+  lastStateOf,
   nameIn,
   nameOfFile,
+  noteFile,
   only,
+  onlyLists: selection.tests === "list",
   report,
   sideBySide: selection.side_by_side,
 };

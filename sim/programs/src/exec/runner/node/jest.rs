@@ -1,10 +1,19 @@
 //! Jest, with its default runner jest-circus.
 
-use super::common::{self, Unwanted, has_option, plug_in, start_of};
-use crate::exec::runner::interface::{Abilities, Instrumentation, Invocation, Runner, Selection};
+use std::thread;
 
-const PLUG_INS: [(&str, &str); 2] =
-    [("jest.cjs", include_str!("jest.cjs")), ("jest_files.cjs", include_str!("jest_files.cjs"))];
+use serde_json::json;
+
+use super::common::{self, Unwanted, has_option, plug_in, start_of};
+use crate::exec::runner::interface::{
+    Abilities, Instrumentation, Invocation, Runner, Selection, Tests,
+};
+
+const PLUG_INS: [(&str, &str); 3] = [
+    ("jest.cjs", include_str!("jest.cjs")),
+    ("jest_files.cjs", include_str!("jest_files.cjs")),
+    ("jest_workers.cjs", include_str!("jest_workers.cjs")),
+];
 
 const UNWANTED: Unwanted = Unwanted {
     switches: &[
@@ -69,9 +78,20 @@ impl Runner for Jest {
         additions.push(plug_in("--testSequencer", "jest_files.cjs"));
 
         let mut arguments = UNWANTED.replace(&invocation.arguments, start, additions);
-        if !selection.side_by_side {
+        if selection.tests == Tests::List {
+            // With workers, a file that crashes as it loads does not cut the list short.
+            arguments = WORKERS.replace(&arguments, start, vec!["--maxWorkers=2".into()]);
+        } else if !selection.side_by_side {
             arguments = WORKERS.replace(&arguments, start, vec!["--runInBand".into()]);
         }
-        Some(common::instrumentation(arguments, &PLUG_INS, selection.to_json()))
+
+        // From these, the plug-in learns whether the user's own command has workers.
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        let command = json!({"arguments": invocation.arguments[start..], "cores": cores});
+
+        let mut instrumentation =
+            common::instrumentation(arguments, &PLUG_INS, selection.to_json());
+        instrumentation.files.push(("command.json", command.to_string().into_bytes()));
+        Some(instrumentation)
     }
 }

@@ -63,6 +63,11 @@ impl Runner for Mocha {
             Vec::from(["--no-bail", "--no-parallel", "--no-watch"].map(String::from));
         additions.push(plug_in("--reporter", "mocha.cjs"));
 
+        // Mocha ends its workers, whatever their tests have left open.
+        if invocation.arguments[start..].iter().any(|word| word == "--parallel" || word == "-p") {
+            additions.push("--exit".into());
+        }
+
         let arguments = UNWANTED.replace(&invocation.arguments, start, additions);
         Some(common::instrumentation(arguments, &PLUG_INS, selection.to_json()))
     }

@@ -9,4 +9,5 @@ pub(super) mod manager;
 pub(super) mod mocha;
 pub(super) mod package;
 mod script;
+mod steps;
 pub(super) mod vitest;

@@ -14,23 +14,37 @@ struct Word {
     has_quotes: bool,
 }
 
-/// Returns the commands of a script with their patterns expanded, or `None` if it needs a shell.
-pub(super) fn commands_of(script: &str, directory: &Path) -> Option<Vec<Vec<String>>> {
+/// One of the commands that `&&` joins.
+pub(super) struct SimpleCommand {
+    /// As the script has it.
+    pub(super) text: String,
+    /// With their patterns expanded.
+    pub(super) words: Vec<String>,
+}
+
+/// Returns the commands of a script, or `None` if it needs a shell.
+pub(super) fn commands_of(script: &str, directory: &Path) -> Option<Vec<SimpleCommand>> {
     if script.len() > MAX_SCRIPT_BYTES {
         return None;
     }
 
-    let mut commands = vec![Vec::new()];
-    let mut word = Word::default();
+    // The suffix ends the last command.
+    let script = format!("{} &&", script.trim());
+    let mut characters = script.chars();
+    let mut start = 0;
 
-    // The space ends the last word.
-    let mut characters = script.trim().chars().chain([' ']);
+    let mut commands = Vec::new();
+    let mut words = Vec::new();
+    let mut word = Word::default();
     while let Some(character) = characters.next() {
         match character {
-            ' ' | '\t' => commands.last_mut()?.extend(expand(mem::take(&mut word), directory)?),
+            ' ' | '\t' => words.extend(expand(mem::take(&mut word), directory)?),
             '&' if characters.next() == Some('&') => {
-                commands.last_mut()?.extend(expand(mem::take(&mut word), directory)?);
-                commands.push(Vec::new());
+                words.extend(expand(mem::take(&mut word), directory)?);
+                let end = script.len() - characters.as_str().len();
+                let text = script[start..end - "&&".len()].trim().into();
+                commands.push(SimpleCommand { text, words: mem::take(&mut words) });
+                start = end;
             }
             '\'' | '"' => {
                 word.text += &read_quoted(&mut characters, character)?;
@@ -44,7 +58,7 @@ pub(super) fn commands_of(script: &str, directory: &Path) -> Option<Vec<Vec<Stri
             }
         }
     }
-    commands.iter().all(|command| !command.is_empty()).then_some(commands)
+    commands.iter().all(|command| !command.words.is_empty()).then_some(commands)
 }
 
 fn read_quoted(characters: &mut impl Iterator<Item = char>, quote: char) -> Option<String> {
@@ -137,7 +151,7 @@ mod tests {
         ] {
             let commands = commands_of(script, directory.path());
             let text = commands.map(|commands| {
-                Vec::from_iter(commands.iter().map(|words| words.join(","))).join(";")
+                Vec::from_iter(commands.iter().map(|command| command.words.join(","))).join(";")
             });
             assert_eq!(text.as_deref(), expected, "{script}");
         }

@@ -8,7 +8,7 @@ use harness::{Outcome, workload::Anomaly};
 pub(in crate::history) use self::spec::Register;
 use self::spec::{Action, Request, Response};
 use super::{
-    interface::{Context, Model, Recorded, boolean},
+    interface::{Context, Effect, Model, Recorded, boolean},
     search::{by_key, entries, search},
 };
 use crate::history::{
@@ -64,6 +64,14 @@ impl Model for Register {
             shortcuts::resolve_unknown_writes(key, self.value, &mut simplified);
         }
         search(self, &simplified, context.options)
+    }
+
+    fn effect(request: &Request) -> Effect {
+        match request.action {
+            Action::Read => Effect::Reads,
+            Action::Write(_) => Effect::Writes,
+            Action::Swap { .. } => Effect::ReadsAndWrites,
+        }
     }
 
     fn describe_request(request: &Request) -> String {

@@ -230,10 +230,7 @@ impl PageCache {
 
             // Only the host can make this fail, and its errors must not reach the program.
             let mapped = MappedFile::new(file, &self.session).or_else(|error| {
-                let what = format!("cannot map {}, because of the host: {error}", path());
-                recorder.exceed(format!(
-                    "{what}. Each mapped file needs one of the descriptors that `ulimit -n` allows"
-                ))
+                recorder.exceed(format!("cannot map {}, because of the host: {error}", path()))
             })?;
             self.mapped.insert(file.key, mapped);
         }

@@ -133,7 +133,12 @@ impl NameServer {
                 discovery.note_found(node);
             }
         }
-        if self.reported_names.len() < MAX_REPORTED_NAMES && !dns::is_known(&name, &records) {
+        if dns::is_known(&name, &records) {
+            return Some(reply.bytes);
+        }
+
+        recorder.miss_server(format_args!("the name {name:?} cannot be resolved"), None);
+        if self.reported_names.len() < MAX_REPORTED_NAMES {
             recorder.report(format!("looked up the name {name:?}, which is outside the cluster"));
             self.reported_names.insert(name);
         }

@@ -17,12 +17,20 @@ impl Kernel {
     pub(crate) fn delay_threads(&mut self, delay: Option<Delay>) {
         self.end_hold(self.clock.now());
 
+        let calls = self.threads.calls();
         let stalls = &mut self.threads.stalls;
-        stalls.delays = delay.map(|delay| Delays::new(delay, stalls.are_drawn));
+        stalls.delayed_from =
+            delay.map_or(0, |delay| calls.saturating_add(delay.moments.after_calls));
+        let previous = stalls.delays.as_ref();
+        stalls.delays = delay.map(|delay| Delays::new(delay, stalls.are_drawn).after(previous));
     }
 
     /// Returns the length of the stall that the delay gives the current thread at this moment, if any.
     pub(super) fn pass_moment(&mut self, moment: Moment) -> Option<u64> {
+        if self.threads.calls() < self.threads.stalls.delayed_from {
+            return None;
+        }
+
         let is_alone = self.threads.is_alone();
         let thread = self.threads.thread_id();
         let delays = self.threads.stalls.delays.as_mut()?;
@@ -74,7 +82,9 @@ impl Kernel {
 
     /// Gives the stall of the held thread, if there is one, the length that ends at an uptime.
     fn end_hold(&mut self, end: u64) {
-        let Some(hold) = self.threads.stalls.delays.as_mut().and_then(Delays::end_hold) else {
+        let Some(hold) =
+            self.threads.stalls.delays.as_mut().and_then(|delays| delays.end_hold(end))
+        else {
             return;
         };
 

@@ -57,7 +57,7 @@ impl Kernel {
         loop {
             let resumption = self.resumption();
             let heads = resumption.loop_heads.clone();
-            let Turn { trap, watched_steps, shown_uptime, has_leak } =
+            let Turn { trap, watched_steps, shown_uptime, has_leak, spin_state } =
                 self.threads.thread().tracee.run(resumption);
             self.count_watched_steps(watched_steps);
             if self.threads.follow_vdso(&mut self.clock, shown_uptime) {
@@ -81,7 +81,7 @@ impl Kernel {
                 }
                 Trap::Random(destination) => return self.draw_random(destination),
                 Trap::Slice { instruction } => self.end_slice(instruction),
-                Trap::Spin { instruction } => return self.preempt_spin(instruction),
+                Trap::Spin { instruction } => return self.preempt_spin(instruction, spin_state),
                 Trap::Computation { instruction, finding } => {
                     self.stop_computation(instruction, finding)
                 }

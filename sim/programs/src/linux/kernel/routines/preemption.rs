@@ -11,20 +11,28 @@
 
 use zerocopy::IntoBytes as _;
 
-use crate::linux::{
-    kernel::{
-        state::Kernel,
-        threads::{scheduler::QUANTUM_NS, wait_loops::Stretch},
+use crate::{
+    linux::{
+        kernel::{
+            state::Kernel,
+            threads::{scheduler::QUANTUM_NS, wait_loops::Stretch},
+        },
+        platform::{Finding, Inquiry},
     },
-    platform::{Finding, Inquiry},
+    supervision::resources::NO_REMEDY,
 };
 
 /// The number of preemptions in a row after which no other thread is expected to end a loop. They take about three simulated seconds.
 const MAX_PREEMPTIONS: u32 = 15;
+/// The same for a command in which another thread still has a timer. They take about five simulated minutes.
+const MAX_PREEMPTIONS_WITH_TIMER: u32 = 200;
+/// The number of spins without a call from which their delays may fire a timeout, and the number at which the run ends.
+const SLOW_SPINS: u32 = 512;
+const MAX_SPINS: u32 = 2_048;
 /// The CPU time without a call after which a thread is taken to wait, and the same for a command's thread that makes progress.
 const WAIT_SECONDS: u32 = 2;
 const WAIT_SECONDS_WITH_PROGRESS: u32 = 10;
-/// The CPU time without a call after which a server and a command fail.
+/// The CPU time without a call after which a server fails, and after which a command ends without a verdict.
 const MAX_SERVER_SECONDS: u32 = 4;
 const MAX_COMMAND_SECONDS: u32 = 30;
 
@@ -74,11 +82,28 @@ impl Kernel {
         self.may_wait().then_some(inquiry)
     }
 
-    pub(super) fn preempt_spin(&mut self, instruction: u64) {
+    pub(super) fn preempt_spin(&mut self, instruction: u64, state: Option<u64>) {
         // The address joins the hash, so a preemption that does not repeat fails the check of determinism.
         self.recorder.hash(instruction.as_bytes());
-        if self.preempt("spins", instruction) >= MAX_PREEMPTIONS {
+
+        let stretch = &mut self.threads.thread().stretch;
+        stretch.count_spin(state);
+        stretch.preemptions = stretch.preemptions.min(MAX_PREEMPTIONS - 1);
+        let Stretch { spins, equal_spins, .. } = *stretch;
+        self.preempt("spins", instruction);
+
+        let may_end = self.recorder.is_command() && self.threads.has_active_thread();
+        let limit = || {
+            format!(
+                "has spun {spins} times without a system call, with ever longer delays. {NO_REMEDY}; yield in such a loop"
+            )
+        };
+        if equal_spins >= if may_end { MAX_PREEMPTIONS_WITH_TIMER } else { MAX_PREEMPTIONS } {
             self.fail_endless_loop(&self.whereabouts(self.threads.thread_id()));
+        } else if spins == SLOW_SPINS {
+            self.recorder.reach_limit(limit());
+        } else if spins == MAX_SPINS {
+            let _ = self.recorder.exceed::<()>(limit());
         }
     }
 
@@ -145,7 +170,15 @@ impl Kernel {
         stretch.seconds = seconds;
         stretch.has_progress |= finding == Some(Finding::Progress);
         let is_interpreting = std::mem::take(&mut stretch.is_interpreting);
-        if seconds >= if is_command { MAX_COMMAND_SECONDS } else { MAX_SERVER_SECONDS } {
+        if is_command && seconds >= MAX_COMMAND_SECONDS {
+            // Its state does not repeat, so it might still end.
+            let thread = self.thread_label(self.threads.thread_id());
+            let _ = self.recorder.exceed::<()>(format!(
+                "has computed for {seconds} s without a system call in {thread}, and may loop forever. {NO_REMEDY}; sleep or yield in such a loop"
+            ));
+            return true;
+        }
+        if !is_command && seconds >= MAX_SERVER_SECONDS {
             // Its place would differ in the next run.
             self.fail_endless_loop("");
             return true;
@@ -172,10 +205,9 @@ impl Kernel {
         true
     }
 
-    /// Parks the current thread, and returns the number of its preemptions in a row.
-    fn preempt(&mut self, cause: &str, instruction: u64) -> u32 {
+    fn preempt(&mut self, cause: &str, instruction: u64) {
         self.recorder.trace_preemption(self.threads.thread_id(), cause, instruction);
-        self.threads.preempt(&mut self.clock)
+        self.threads.preempt(&mut self.clock);
     }
 
     fn fail_endless_loop(&mut self, whereabouts: &str) {

@@ -12,7 +12,10 @@ use crate::linux::{
     kernel::{
         descriptors::Descriptor,
         file::{description::Description, device::Device, pidfd::PidFd},
-        memory::usage::{detailed_maps, summed_maps},
+        memory::{
+            areas::joined_maps,
+            usage::{detailed_maps, summed_maps},
+        },
         state::Kernel,
     },
 };
@@ -77,7 +80,8 @@ impl Task<'_> {
                 (None, None) => format!("{fields}{}\n", namespace.aliases().shown(path)),
             }
         };
-        Some(self.thread?.tracee.mappings()?.lines().map(translate).collect())
+        let maps: String = self.thread?.tracee.mappings()?.lines().map(translate).collect();
+        if self.kernel.has_branched { joined_maps(&maps) } else { Some(maps) }
     }
 }
 

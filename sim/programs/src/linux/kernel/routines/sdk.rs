@@ -19,7 +19,7 @@ impl Kernel {
         let variable = format!("ANTITHESIS_SDK_LOCAL_OUTPUT={SDK_FILE}");
         let environment = self.threads.thread().tracee.environment();
         if environment.is_some_and(|text| text.split('\0').all(|entry| entry != variable)) {
-            self.recorder.report(
+            self.recorder.lose_assertions(
                 "uses an SDK of Antithesis in a process that has lost or changed ANTITHESIS_SDK_LOCAL_OUTPUT",
             );
         }

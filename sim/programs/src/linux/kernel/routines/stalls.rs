@@ -444,9 +444,12 @@ impl Kernel {
         })
     }
 
-    pub(super) fn stall(&mut self, stall: Stall) {
+    pub(super) fn stall(&mut self, mut stall: Stall) {
         if let Some(length_us) = self.pass_moment(Moment::Instruction) {
             return self.delay_thread(Stall { length_us, ..stall });
+        }
+        if let Some(delays) = &mut self.threads.stalls.delays {
+            stall.length_us = delays.admit(stall.length_us, self.clock.now());
         }
         self.stall_and_record(stall);
     }

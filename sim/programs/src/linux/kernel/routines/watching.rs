@@ -38,12 +38,14 @@ impl Kernel {
         self.threads.stalls.odds.begin_test();
         self.threads.stalls.lines.begin_test();
         self.threads.expire_times();
+        self.recorder.forget_causes();
         self.watch.as_mut().expect("the run is watched").is_in_test = true;
     }
 
     /// Notes that no test runs any more. A late thread goes on.
     pub(crate) fn end_tests(&mut self) {
         self.delay_threads(None);
+        self.recorder.forget_causes();
         self.watch.as_mut().expect("the run is watched").is_in_test = false;
     }
 
@@ -55,6 +57,7 @@ impl Kernel {
             threads: (self.threads.last_id() - self.threads.first_id()).into(),
             calls: self.threads.calls(),
             waits: activity.waits,
+            live_threads: self.threads.count(),
             random_draws: self.entropy.draws(),
         }
     }

@@ -127,13 +127,25 @@ impl Tcp {
         context: &mut Context<'_>,
         address: &Address,
     ) -> Result<(), Errno> {
-        let (node, mut header) = self.local.route(context, self.local.parse(address)?)?;
+        let target = self.local.parse(address)?;
+        if !context.network.hosts().is_own(target.ip()) {
+            context
+                .recorder
+                .miss_server(format_args!("a connection to {target} has no route"), None);
+        }
+
+        let (node, mut header) = self.local.route(context, target)?;
         let port = context.network.next_client_port();
         self.local.reserve(context.network, Some(port)).map_err(|_| Errno::EADDRNOTAVAIL)?;
         header.source = self.local.connect(header.source.ip());
 
         let stream = context.network.connect_tcp(node, header);
         stream.configure(self.options);
+        if stream.state().has_failed {
+            let what = format_args!("a connection to {target} was refused");
+            context.recorder.miss_server(what, Some(target.port()));
+        }
+
         let connection = Connection { owes_result: true, ..Connection::new(stream, header.target) };
         connection.wake_peer(context);
         self.link = Link::Connection(connection);
@@ -216,6 +228,7 @@ impl Transport for Tcp {
     fn listen(&mut self, context: &mut Context<'_>, capacity: usize) -> Result<(), Errno> {
         if matches!(self.link, Link::None) {
             let binding = self.local.listen(context.network)?;
+            context.recorder.open_port(binding.address.port());
             self.link = Link::Listener(context.network.listen_tcp(binding));
         }
 

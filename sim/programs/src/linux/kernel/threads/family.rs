@@ -79,6 +79,7 @@ impl Threads {
 
     /// Adds a thread or a child to the current process. `now` is the time since boot.
     pub(crate) fn add(&mut self, tracee: Tracee, flags: CloneFlags, now: u64) -> (Id, &mut Thread) {
+        self.full_since = None;
         self.last_id += 1;
         let id = self.last_id;
 

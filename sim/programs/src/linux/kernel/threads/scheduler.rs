@@ -45,6 +45,8 @@ const MAX_START_DELAY_NS: u64 = 900_000;
 const CALLS_PER_SLICE: u64 = 4_000;
 /// The maximum number of calls without a moment in which all threads wait.
 const MAX_BUSY_CALLS: u64 = 500_000;
+/// The time after the last stall in which some thread of a full node must end. Each can make dozens of calls in it.
+const MAX_CAPACITY_WAIT_NS: u64 = 20_000_000;
 /// The number of calls that take about as much CPU time as the loading of a program.
 pub(crate) const PROGRAM_START_COST: u64 = 200;
 /// The simulated duration of a slice of 65,536 bytecodes. It is about the least that a real one takes, so no timeout comes sooner than on Linux.
@@ -99,6 +101,26 @@ impl Threads {
                 || thread.progress.deadline.is_some_and(|deadline| deadline <= uptime)
         };
         self.threads.iter().any(|(id, thread)| *id != own && is_due(thread))
+    }
+
+    /// Returns whether some thread is runnable or has a timer, and has not spun since its latest call.
+    pub(crate) fn has_active_thread(&self) -> bool {
+        self.threads.values().any(|thread| {
+            thread.stretch.spins == 0
+                && (thread.is_runnable() || thread.progress.deadline.is_some())
+        })
+    }
+
+    /// Makes the current thread repeat its `clone` later, because the node is full. Returns false once that has not helped.
+    pub(crate) fn await_capacity(&mut self, clock: &mut Clock) -> bool {
+        let full_since = *self.full_since.get_or_insert(clock.now());
+        if clock.now() > full_since.max(self.stalled_until) + MAX_CAPACITY_WAIT_NS {
+            return false;
+        }
+
+        self.restart_call();
+        self.delay(clock, QUANTUM_NS);
+        true
     }
 
     /// Lets every other runnable thread go first.
@@ -303,8 +325,8 @@ impl Threads {
         self.known_loops.note_computation(head, &thread.stretch);
     }
 
-    /// Parks the current thread, which spins. Returns how often that has happened since its last call.
-    pub(crate) fn preempt(&mut self, clock: &mut Clock) -> u32 {
+    /// Parks the current thread, which spins.
+    pub(crate) fn preempt(&mut self, clock: &mut Clock) {
         let thread = self.thread();
         thread.stretch.preemptions += 1;
 
@@ -312,7 +334,6 @@ impl Threads {
         let spins = thread.stretch.preemptions;
         let first_end = self.threads.values().filter_map(Thread::end_of_stall).min().unwrap_or(0);
         self.delay(clock, (TIMER_SLACK_NS << spins) + first_end.saturating_sub(clock.now()));
-        spins
     }
 
     /// Keeps the current thread from running its own code for some nanoseconds.

@@ -57,6 +57,8 @@ pub(crate) struct Threads {
     /// The number of all calls.
     pub(super) calls: u64,
     pub(super) repetition: Repetition,
+    /// The uptime since which a thread has waited to create another, because the node is full.
+    pub(super) full_since: Option<u64>,
     /// The end of the latest stall, and the number of those calls that have come during stalls.
     pub(super) stalled_until: u64,
     pub(super) calls_in_stall: u32,
@@ -95,6 +97,7 @@ impl Threads {
             busy_calls: 0,
             calls: 0,
             repetition: Repetition::default(),
+            full_since: None,
             stalled_until: 0,
             calls_in_stall: 0,
             stalls: Stalls::new(launch),
@@ -202,6 +205,10 @@ impl Threads {
     /// Returns whether the node has only one thread.
     pub(crate) fn is_alone(&self) -> bool {
         self.threads.len() == 1
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.threads.len()
     }
 
     /// Returns whether another thread may reach the memory of the current one.

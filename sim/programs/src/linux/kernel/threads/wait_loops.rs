@@ -11,6 +11,11 @@ use crate::{
 
 /// The number of rounds between two preemptions. Each costs about as much as three system calls.
 const ROUNDS: u32 = 32;
+/// The first spins of a stretch count as one wait, even if their states differ. Most loops also read values that do not end them.
+const SPINS_OF_ONE_WAIT: u32 = 8;
+/// After this many spins, each further wait begins with twice the delay. Finding a spin is slow, and the thread may only be watching a
+/// counter.
+const SPINS_PER_DOUBLING: u32 = 128;
 
 /// What a thread has done since its latest call.
 #[derive(Default)]
@@ -20,7 +25,12 @@ pub(crate) struct Stretch {
     earlier_turns: u64,
     /// The rounds of known loops.
     rounds: u32,
+    /// The preemptions of its present wait. Each doubles the delay of the next.
     pub(crate) preemptions: u32,
+    /// The number of its spins, the state of the latest, and the number of those in a row that have had this state.
+    pub(crate) spins: u32,
+    spin_state: Option<u64>,
+    pub(crate) equal_spins: u32,
     /// The CPU time that it had used at its latest stop, and whether it kept writing new addresses at its first.
     pub(crate) seconds: u32,
     pub(crate) has_progress: bool,
@@ -32,6 +42,18 @@ pub(crate) struct Stretch {
 }
 
 impl Stretch {
+    /// Counts a spin. If its state is new, the previous wait may have ended, as it does when two threads hand a turn to each other.
+    pub(crate) fn count_spin(&mut self, state: Option<u64>) {
+        self.spins += 1;
+        if std::mem::replace(&mut self.spin_state, state) != state {
+            self.equal_spins = 0;
+            if self.spins > SPINS_OF_ONE_WAIT {
+                self.preemptions = self.spins / SPINS_PER_DOUBLING;
+            }
+        }
+        self.equal_spins += 1;
+    }
+
     /// Counts a round, and returns whether a preemption is due.
     pub(crate) fn count_round(&mut self) -> bool {
         self.rounds += 1;

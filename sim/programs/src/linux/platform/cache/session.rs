@@ -254,6 +254,11 @@ impl Session {
         self.0.borrow().memory_watch.add_segment(memory);
     }
 
+    /// Describes the use of memory for which its processes have been killed, if they have.
+    pub(crate) fn memory_excess(&self) -> Option<String> {
+        self.0.borrow().memory_watch.excess().cloned()
+    }
+
     /// Sets where the CPU time of its processes goes from now on.
     pub(crate) fn set_cpu_account(&self, account: Option<CpuAccount>) {
         let mut state = self.0.borrow_mut();

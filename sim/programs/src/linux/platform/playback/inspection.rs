@@ -130,6 +130,18 @@ impl Player {
         }
     }
 
+    /// Returns the file that is mapped at an address, or an empty name for anonymous memory.
+    pub(crate) fn mapping_name(&self, address: u64) -> Option<String> {
+        let name_if_covers = |line: &str| {
+            let mut fields = line.splitn(6, ' ');
+            let (start, end) = fields.next()?.split_once('-')?;
+            let [start, end] = [start, end].map(|digits| u64::from_str_radix(digits, 16).ok());
+            let name = fields.nth(4).unwrap_or_default().trim();
+            (start?..end?).contains(&address).then(|| name.into())
+        };
+        self.process().proc_file("maps").ok()?.lines().find_map(name_if_covers)
+    }
+
     /// Returns the mappings of code that have a file, in ascending order.
     pub(crate) fn code_files(&self) -> Vec<(Range<u64>, CodeOrigin)> {
         let mappings = code_mappings(&self.real.memories, self.process(), "");

@@ -101,7 +101,7 @@ impl Player {
             }
             match self.record.entries[index] {
                 Entry::Request(ref repeat) => {
-                    repeat(&mut self.real).then_some(()).ok_or_else(Halt::divergence)?
+                    repeat(&mut self.real).then_some(()).ok_or(Halt::Diverged)?
                 }
                 Entry::Turn(earlier) => {
                     self.begin_turn(earlier);

@@ -3,6 +3,8 @@
 //! A thread *arrives* at an instruction once each time that it is about to run it, whether it is stepped or runs freely. The counts that
 //! name a moment rely on that. So a repeated instruction, such as `rep movsb`, is a single step.
 
+use std::fmt;
+
 use libc::TRAP_TRACE;
 use nix::sys::signal::Signal;
 
@@ -32,15 +34,20 @@ pub(crate) type Interrupt<'a> = &'a dyn Fn() -> bool;
 pub(crate) enum Halt {
     /// With the instruction at which the thread of a turn was running, if it was.
     Interrupted(Option<u64>),
+    /// The program has done something other than in its recorded run.
+    Diverged,
     Failed(String),
 }
 
-impl Halt {
-    pub(crate) fn divergence() -> Self {
-        Self::Failed(
-            "the program differs from its recorded run; a file that it uses may have changed"
-                .into(),
-        )
+impl fmt::Display for Halt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Interrupted(_) => "the playback was interrupted",
+            Self::Diverged => {
+                "the program differs from its recorded run; a file that it uses may have changed"
+            }
+            Self::Failed(error) => error,
+        })
     }
 }
 
@@ -147,7 +154,7 @@ impl ActiveTurn<'_> {
         let is_recorded = trap == self.recorded.trap
             && self.live.call() == call
             && self.live.shown_uptime() == shown_uptime;
-        if is_recorded { Ok(None) } else { Err(Halt::divergence()) }
+        if is_recorded { Ok(None) } else { Err(Halt::Diverged) }
     }
 
     fn arm(&self, triggers: &[Trigger]) -> Result<Armed, Halt> {
@@ -320,7 +327,7 @@ impl ActiveTurn<'_> {
         /// A return to an address that is not canonical faults before it leaves its instruction.
         const POISON: u64 = 1 << 63;
 
-        self.live.write(slot, &POISON.to_le_bytes()).map_err(|_| Halt::divergence())?;
+        self.live.write(slot, &POISON.to_le_bytes()).map_err(|_| Halt::Diverged)?;
         self.run_to_stop(&[])?;
         Ok(self.live.registers.rip)
     }

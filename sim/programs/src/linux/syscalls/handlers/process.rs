@@ -58,7 +58,7 @@ pub(crate) fn clone(
     }
     check_process_limit(kernel)?;
     if !kernel.threads.has_capacity(flags) {
-        return kernel.recorder.exceed(format!("has more than {MAX_PROCESSES} processes or {MAX_THREADS} threads. No key raises this limit of the simulation; look for a fork without end"));
+        return wait_at_limit(kernel);
     }
 
     if !flags.contains(CloneFlags::THREAD)
@@ -99,6 +99,19 @@ pub(crate) fn clone(
 
     // The child's `execve` or its end finishes a vfork.
     if flags.contains(CloneFlags::VFORK) { Ok(Reply::Park(Wait::Vfork(id))) } else { value(id) }
+}
+
+/// Handles a `clone` on a full node. Short threads pile up only because they stall or have yet to be scheduled, so the caller waits for them.
+fn wait_at_limit(kernel: &mut Kernel) -> Outcome {
+    let limit = format!(
+        "more than {MAX_PROCESSES} processes or {MAX_THREADS} threads. No key raises this limit of the simulation"
+    );
+    if !kernel.threads.await_capacity(&mut kernel.clock) {
+        return kernel.recorder.exceed(format!("has {limit}; look for a fork without end"));
+    }
+
+    kernel.recorder.reach_limit(format!("had to wait, because it would have had {limit}"));
+    Ok(Reply::Never)
 }
 
 /// Applies an `RLIMIT_NPROC` that the program has lowered. It counts the threads and the zombies of a user, unless that is root.

@@ -6,8 +6,8 @@ use nix::errno::Errno;
 use super::pidfd::{process_of_directory, process_of_pidfd};
 use crate::linux::{
     abi::{
-        Fd, Id, MAX_SIGNAL, OFlag, Selection, SignalAction, SignalInfo, SignalSet, Timespec,
-        UserPtr,
+        Fd, Id, MAX_PENDING_SIGNALS, MAX_SIGNAL, OFlag, Selection, SignalAction, SignalInfo,
+        SignalSet, Timespec, UserPtr,
     },
     kernel::{
         file::signalfd::SignalFd,
@@ -176,7 +176,8 @@ fn load_queued(
         return Err(Errno::EPERM);
     }
     if kernel.threads.is_queue_full(target) {
-        return Err(Errno::EAGAIN);
+        let what = format_args!("more than {MAX_PENDING_SIGNALS} queued signals");
+        return kernel.refuse_at_limit(what, Errno::EAGAIN);
     }
 
     Ok(signal_from_caller(kernel, number, info.code)?.map(|_| SignalInfo { number, ..info }))

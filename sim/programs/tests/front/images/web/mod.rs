@@ -113,14 +113,18 @@ fn port_of_another_protocol_must_accept_connections_again() {
 #[test]
 fn hostile_pages_and_a_cyclic_document_raise_no_false_alarm() {
     let Some(directory) = with_server("hostile documented", "") else { return };
-    let output = passing_output(&directory);
+    let output = run(&directory, "run test.toml --seeds 1").exits_with(2);
+    assert_contains(&output.stderr, "nothing has failed, but there is no verdict");
+    assert_contains(&output.stderr, "GET /broken, as without any fault it has 500 always broken");
+    assert_eq!(output.stderr.matches("leaves out").count(), 1, "{output:?}");
 
+    let output = output.stdout + &directory.read("regressions/test/sweep.html");
     for part in [
         "/away (302), /private (302), /login",
         "POST /notes, which GET /notes/{id} must return until DELETE /notes/{id}",
         "GET /stream, as without any fault the reply does not end in time",
         "GET /huge, as without any fault the reply is longer than 4 MiB",
-        "GET /broken, as without any fault it has 500 always broken",
+        "as the load sends no update",
         "POST /trees, as it has 422 no tree is right",
     ] {
         assert_contains(&output, part);
@@ -195,6 +199,25 @@ fn form_must_work_again_and_its_redirection_is_no_acknowledgment() {
 
     directory.edit("compose.yaml", "form", "form locked");
     assert_fails(&directory, "liveness", "no node served POST web:80/sign");
+
+    std::fs::remove_dir_all(directory.path("regressions")).unwrap();
+    directory.edit("compose.yaml", "form locked", "form mute");
+    assert_fails(&directory, "liveness", "303, but no read has confirmed it");
+}
+
+#[test]
+fn create_that_is_refused_for_good_fails_whatever_its_status() {
+    let Some(directory) = with_server("refusing", &endpoint(NOTES)) else { return };
+    assert_fails(&directory, "liveness", "400 the lock is stale");
+}
+
+#[test]
+fn resource_that_meets_a_limit_on_the_rate_gives_no_pass() {
+    let keys = endpoint("openapi = '/openapi.json'");
+    let Some(directory) = with_server("documented throttled", &keys) else { return };
+    let error = run(&directory, "doctor test.toml").exits_with(2).stderr;
+    assert_contains(&error, "leaves out web:80: POST /notes");
+    assert_contains(&error, "has replied with 429");
 }
 
 #[test]

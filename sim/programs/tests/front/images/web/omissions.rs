@@ -22,7 +22,7 @@ fn requests_that_are_not_sent_are_omissions() {
         .request(1_200, 1, &format!("Read({notes}, 7100002)"));
     directory.write("scenario.ron", of_web(&scenario));
 
-    let story = run(&directory, REPLAY).exits_with(0).stdout;
+    let story = run(&directory, REPLAY).exits_with(2).stdout;
     assert_contains(&story, "but 2 parts of the scenario did NOT HAPPEN");
     assert_contains(&story, "GET web:80/gone: the test has no such operation, or no such route");
     assert_contains(&story, "1 of 3 requests: an earlier request has failed");

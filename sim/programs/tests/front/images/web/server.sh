@@ -61,8 +61,9 @@ case "$method $path" in
     ;;
 'POST /sign')
     has locked && [[ ! -e /dev/shm/first-start ]] && reply 503 'the book is locked'
-    # After a restart it reports an error only to the user's eyes.
-    [[ -e /dev/shm/first-start ]] && echo "$body" >>/data/book && sync
+    # After a restart it reports an error only to the user's eyes: once, or if it is mute for good.
+    [[ -e /dev/shm/first-start || -e /dev/shm/warm ]] && echo "$body" >>/data/book && sync
+    has mute || : >/dev/shm/warm
     reply 303 '' 'Location: /'
     ;;
 'POST /shelves') reply 201 "{\"id\": ${EPOCHREALTIME/./}}" ;;
@@ -87,7 +88,9 @@ fi
 file=/data/${path#/notes/}
 case "$method $path" in
 'POST /notes')
+    has refusing && [[ ! -e /dev/shm/first-start ]] && reply 400 'the lock is stale'
     notes=(/data/*)
+    has throttled && ((${#notes[@]} >= 3)) && reply 429 'slow down'
     ((${#notes[@]} < 12)) || reply 409 'too many notes'
     # The oldest note loses its text, and still counts.
     has bounded && ((${#notes[@]} >= 6)) && : >"${notes[-6]}"

@@ -9,13 +9,16 @@
 //! A hold may come too early: before the other thread has begun its sleep, or while the late one has a lock that the other needs for
 //! that, such as an interpreter's. So a hold without a timer ends at once, and some seeds end their first holds after a near timer,
 //! which may be that of such a lock. The same thread is then held again at its next moment.
+//!
+//! A hold without a timer still lasts while other threads are busy, and a test may get drawn stalls too. All of those count toward the
+//! test's timeouts, so they share one [`Budget`].
 
 use crate::{
     linux::{abi::Id, kernel::threads::choices::Choices},
-    supervision::stall::{Delay, DelayKind, MAX_DELAY, Moments, Stall},
+    supervision::stall::{Aim, Delay, DelayKind, MAX_DELAY, Moments, Stall},
 };
 
-/// A hold ends this fraction before the limit. A timeout of exactly that length, which has begun just before, must not fire.
+/// All stalls together stay this fraction below the limit. A timeout of exactly that length, which has begun just before, must not fire.
 const RESERVE_DIVISOR: u64 = 20;
 /// A slow machine uses this fraction of the limit. The test's own duration adds to its delays, and counts toward the same timeouts.
 const SLOW_DIVISOR: u64 = 2;
@@ -25,8 +28,7 @@ const MAX_SLOW_HALVINGS: u64 = 7;
 const MAX_IDLE_HOLDS: u64 = 64;
 /// Half of the seeds have up to this many short holds before the long one.
 const MAX_SHORT_HOLDS: u64 = 3;
-/// A timer within this fraction of the limit is near. By default that covers the 5 ms after which CPython's lock changes hands, and
-/// all short holds fit in the reserve.
+/// A timer within this fraction of the limit is near. By default that covers the 5 ms after which CPython's lock changes hands.
 const SHORT_DIVISOR: u64 = 250;
 /// The number of drawn stalls that a small test gets.
 const DRAWN_STALLS: u64 = 8;
@@ -58,8 +60,30 @@ impl Hold {
     }
 }
 
+/// The time for which a test may still be delayed. Stalls that overlap count once. All times are in nanoseconds.
+#[derive(Clone, Copy)]
+struct Budget {
+    left: u64,
+    /// The uptime up to which stalls have been charged.
+    charged_until: u64,
+}
+
+impl Budget {
+    /// Returns the greatest length of a stall that begins now.
+    fn available(self, now: u64) -> u64 {
+        self.left + self.charged_until.saturating_sub(now)
+    }
+
+    fn charge(&mut self, start: u64, end: u64) {
+        self.left = self.left.saturating_sub(end.saturating_sub(start.max(self.charged_until)));
+        self.charged_until = self.charged_until.max(end);
+    }
+}
+
 pub(crate) struct Delays {
     kind: DelayKind,
+    seed: u64,
+    budget: Budget,
     /// Only the moments of this kind count, and those of the rarer kinds.
     moment: Moment,
     /// The number of those that pass before the first stall.
@@ -78,11 +102,14 @@ impl Delays {
     /// Draws the moment of a delay. `has_instructions` is whether threads also get drawn stalls.
     pub(crate) fn new(delay: Delay, has_instructions: bool) -> Self {
         let mut choices = Choices::new(delay.seed);
-        let Moments { starts, wake_ups, calls } = delay.moments;
-        let (moment, count) = match choices.draw_below(8) {
+        let Moments { starts, wake_ups, calls, aim, .. } = delay.moments;
+        let aim = aim.filter(|aim| *aim != Aim::Start || starts > 0);
+        let (moment, count) = match (aim, choices.draw_below(8)) {
             _ if has_instructions => (Moment::Instruction, DRAWN_STALLS),
-            0..3 if starts > 0 => (Moment::Start, starts),
-            0..6 if wake_ups > 0 => (Moment::WakeUp, starts.saturating_add(wake_ups)),
+            (Some(Aim::Start), _) | (None, 0..3) if starts > 0 => (Moment::Start, starts),
+            (Some(Aim::WakeUp(_)), _) | (None, 0..6) if wake_ups > 0 => {
+                (Moment::WakeUp, starts.saturating_add(wake_ups))
+            }
             _ => (Moment::Call, calls),
         };
 
@@ -90,13 +117,20 @@ impl Delays {
         let count = count.max(1);
         let magnitude = choices.draw_below(u64::from(count.ilog2()) + 1);
         let bound = if choices.draw_below(2) == 0 { count } else { 1 << magnitude };
-        let skipped = choices.draw_below(bound);
-        let short_holds_left =
-            choices.draw_below(2 * MAX_SHORT_HOLDS).saturating_sub(MAX_SHORT_HOLDS - 1);
+        let skipped = match aim {
+            Some(Aim::WakeUp(position)) => position,
+            Some(Aim::Start) | None => choices.draw_below(bound),
+        };
+        let short_holds_left = if aim.is_some() {
+            MAX_SHORT_HOLDS
+        } else {
+            choices.draw_below(2 * MAX_SHORT_HOLDS).saturating_sub(MAX_SHORT_HOLDS - 1)
+        };
 
         let max_us = delay.max.min(MAX_DELAY).as_micros() as u64;
+        let total_us = (max_us - max_us / RESERVE_DIVISOR).max(1);
         let (length_us, stalls_left) = match delay.kind {
-            DelayKind::Late => (max_us - max_us / RESERVE_DIVISOR, MAX_IDLE_HOLDS),
+            DelayKind::Late => (total_us, MAX_IDLE_HOLDS),
             DelayKind::Slow => {
                 let halvings = choices.draw_below(MAX_SLOW_HALVINGS + 1);
                 ((max_us / SLOW_DIVISOR) >> halvings, 1 << halvings)
@@ -104,6 +138,8 @@ impl Delays {
         };
         Self {
             kind: delay.kind,
+            seed: delay.seed,
+            budget: Budget { left: total_us * 1_000, charged_until: 0 },
             moment,
             skipped,
             length_us: length_us.max(1),
@@ -113,6 +149,25 @@ impl Delays {
             thread: None,
             hold: None,
         }
+    }
+
+    /// Takes over the budget of the previous delay, if that was for the same test.
+    pub(crate) fn after(mut self, previous: Option<&Self>) -> Self {
+        if let Some(previous) = previous.filter(|previous| previous.seed == self.seed) {
+            self.budget = previous.budget;
+        }
+        self
+    }
+
+    /// Charges a stall that begins now, and returns the part of its length that fits. That is at least a microsecond.
+    pub(crate) fn admit(&mut self, length_us: u64, now: u64) -> u64 {
+        if let Some(hold) = &self.hold {
+            self.budget.charge(hold.start, now);
+        }
+
+        let length_us = length_us.min(self.budget.available(now) / 1_000).max(1);
+        self.budget.charge(now, now + length_us * 1_000);
+        length_us
     }
 
     pub(crate) fn is_late(&self) -> bool {
@@ -131,7 +186,8 @@ impl Delays {
                 moment == self.moment || moment < self.moment && self.moment != Moment::Instruction
             }
         };
-        if !counts || self.hold.is_some() || self.stalls_left == 0 {
+        let length_us = self.length_us.min(self.budget.available(now) / 1_000);
+        if !counts || self.hold.is_some() || self.stalls_left == 0 || length_us == 0 {
             return None;
         }
         if self.skipped > 0 {
@@ -142,9 +198,9 @@ impl Delays {
         self.stalls_left -= 1;
         match self.kind {
             DelayKind::Late => self.thread = Some(thread),
-            DelayKind::Slow => self.paused_until = now + self.length_us * 1_000,
+            DelayKind::Slow => self.paused_until = now + self.admit(length_us, now) * 1_000,
         }
-        Some(self.length_us)
+        Some(length_us)
     }
 
     /// Returns whether the hold is a short one, given the nanoseconds from its start to the first timer of another thread.
@@ -155,9 +211,10 @@ impl Delays {
         is_short
     }
 
-    /// Takes the hold. No other follows one that has had an effect, so that a thread is never later than the limit.
-    pub(crate) fn end_hold(&mut self) -> Option<Hold> {
+    /// Takes the hold, which ends by this uptime. No other follows one that has had an effect.
+    pub(crate) fn end_hold(&mut self, end: u64) -> Option<Hold> {
         let hold = self.hold.take()?;
+        self.budget.charge(hold.start, end.min(hold.latest_end()));
         if hold.has_effect {
             self.stalls_left = 0;
         }

@@ -14,6 +14,8 @@ pub(crate) struct Stalls {
     pub(crate) lines: Lines,
     pub(crate) sites: Sites,
     pub(crate) delays: Option<Delays>,
+    /// The number of system calls of the machine from which those apply.
+    pub(crate) delayed_from: u64,
     /// While only the choice of an instruction needs a sample of breakpoints: its seed, and the node's own odds.
     lone_choice: Option<(u32, Odds)>,
     /// The number of changes of the sample. Breakpoints and counts from before the latest are void.
@@ -34,6 +36,7 @@ impl Stalls {
             lines: Lines::new(has_breakpoints && launch.traces_lines),
             sites: Sites::default(),
             delays: None,
+            delayed_from: 0,
             lone_choice: None,
             period: 0,
             has_breakpoints,
