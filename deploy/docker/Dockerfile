@@ -1,4 +1,4 @@
-# Build from the root of the repository: docker build -f deploy/docker/Dockerfile -t orrery:0.3.0 .
+# Build from the root of the repository: docker build -f deploy/docker/Dockerfile -t orrery:0.4.0 .
 
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src

@@ -14,6 +14,7 @@ esac
 config=${ORRERY_CONFIG:-}
 client=${ORRERY_CLIENT:-0.0.0.0:7001}
 peer=${ORRERY_PEER:-0.0.0.0:17001}
+access=${ORRERY_PASSWORD:-}${ORRERY_PASSWORD_FILE:-}${ORRERY_ACL_FILE:-}${ORRERY_TLS_CLIENT_CA:-}${ORRERY_TRUSTED_NETWORK:-}
 previous=
 for argument; do
     for flag in "$argument" "$previous=$argument"; do
@@ -21,6 +22,7 @@ for argument; do
             --config=*) config=${flag#*=} ;;
             --client=*) client=${flag#*=} ;;
             --peer=*) peer=${flag#*=} ;;
+            --password-file=* | --acl-file=* | --tls-client-ca=* | --trusted-network) access=$flag ;;
         esac
     done
     previous=$argument
@@ -43,6 +45,15 @@ if [ -z "$config" ]; then
         1 | t | true | y | yes | on) ;;
         *) export ORRERY_DATA="${ORRERY_DATA:-/var/lib/orrery/data}" ;;
     esac
+
+    # Unless something else decides who may connect, the node gets a password of its own, in the working directory.
+    if [ -z "$access" ]; then
+        export ORRERY_PASSWORD_FILE="$PWD/password"
+        if [ ! -s password ]; then
+            (umask 077 && od -An -N32 -tx1 -v /dev/urandom | tr -d ' \n' > password)
+            echo "generated a password file=$ORRERY_PASSWORD_FILE" >&2
+        fi
+    fi
 fi
 
 # In Kubernetes, take the zone from the label of the pod's machine. Starting without it could form a cluster without zones.

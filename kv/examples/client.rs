@@ -49,7 +49,7 @@ async fn tour(address: &str) -> Result<()> {
     tokio::time::sleep(Duration::from_millis(400)).await;
     show(&client, "example:comet").await?;
 
-    // Levels are set per client. The default is the nodes' level, which is QUORUM unless configured otherwise.
+    // Levels are set per client. This one insists on LINEARIZABLE, even if the nodes have another default.
     let level = Some(Level::Linearizable);
     let config = ClientConfig { read: level, write: level, ..ClientConfig::default() };
     let linearizable = Client::connect(&[address], config).await?;

@@ -102,7 +102,7 @@ pub enum Welcome {
     Refused(Refusal),
     /// The joiner is a member of this ring.
     Member(Arc<Ring>),
-    /// The join is not yet decided, and the joiner should retry.
+    /// The join is not yet decided, and the joiner should retry. Or the responder waits to form the same cluster.
     Wait,
 }
 
@@ -121,7 +121,7 @@ pub enum Refusal {
     Restarted,
     /// The ring has no capacity for another member.
     Full(String),
-    /// An address in the request is unusable, for this reason.
+    /// The sender cannot be admitted at its address or with its credentials, for this reason.
     Address(String),
     /// The contacted node is not itself a member.
     NotAMember,

@@ -169,13 +169,14 @@ pub(crate) const SETTLED_WITH_LEAD_EVENT: &str = "clocks: a write settled a time
 pub(crate) const RENEWED_EVENT: &str = "memory: registers gave way to a write";
 
 /// The coverage assertions for runs with wrong and corrected clocks.
-const CLOCK_EVENTS: [&str; 7] = [
+const CLOCK_EVENTS: [&str; 8] = [
     "clocks: a shard gained a lead",
     "clocks: early expiry was compared",
     "clocks: a restart kept the lead",
     "clocks: a join waited for a correct clock",
     "clocks: the median was no majority",
     "clocks: the winner of a tie rejected a TTL",
+    "clocks: a read rejected an expiry in doubt",
     SETTLED_WITH_LEAD_EVENT,
 ];
 
@@ -220,6 +221,7 @@ pub fn gates() -> Vec<CoverageAssertion> {
 
     events.push(HEALTHY_LATENCY_EVENT.into());
     events.push("registers: results were released early".into());
+    events.push("batches: a write followed its version query".into());
     events.push(RENEWED_EVENT.into());
     events.extend(CLOCK_EVENTS.map(String::from));
 

@@ -79,3 +79,10 @@ pub fn assert_filled(connection: &mut Connection, count: usize) {
 }
 
 released_names!(rings);
+
+/// Returns the value of a field of a node's INFO.
+pub fn info_field(cluster: &Cluster, node: u16, name: &str) -> String {
+    let info: String = redis::cmd("INFO").query(&mut cluster.connect(node)).unwrap();
+    let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    line.unwrap_or_else(|| panic!("no {name} in {info}")).to_string()
+}

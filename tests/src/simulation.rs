@@ -222,12 +222,15 @@ impl Simulation {
     }
 
     /// Runs a command on the file, asserts its exit code, and returns its output.
-    fn output(&self, name: &str, arguments: &[&str], code: i32) -> String {
+    fn execute(&self, name: &str, arguments: &[&str]) -> std::process::Output {
         let mut command = Command::new(&*SIMULATOR);
         command.arg(name).arg(self.file()).args(arguments);
         command.env("ORRERY_SIM_CACHE", root().join("target/tmp/orrery-sim"));
-        let output = command.env("PATH", env::join_paths(&self.path).unwrap()).output().unwrap();
+        command.env("PATH", env::join_paths(&self.path).unwrap()).output().unwrap()
+    }
 
+    fn output(&self, name: &str, arguments: &[&str], code: i32) -> String {
+        let output = self.execute(name, arguments);
         let [stdout, stderr] =
             [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         assert_eq!(output.status.code(), Some(code), "{stdout}{stderr}");
@@ -243,6 +246,18 @@ impl Simulation {
     pub fn replay_stored(&self, name: &str, code: i32) -> Value {
         let scenario = self.directory.path().join(name).display().to_string();
         serde_json::from_str(&self.output("replay", &[&scenario, "--json"], code)).unwrap()
+    }
+
+    /// Like [`replay_stored`](Self::replay_stored), for a run without a violation. A fix may remove the site of a fault.
+    pub fn replay_control(&self, name: &str) -> Value {
+        let scenario = self.directory.path().join(name).display().to_string();
+        let output = self.execute("replay", &[&scenario, "--json"]);
+        let verdict: Value = serde_json::from_slice(&output.stdout).unwrap();
+
+        let omissions = verdict["omissions"].as_array().unwrap_or_else(|| panic!("{output:?}"));
+        let code = if omissions.is_empty() { 0 } else { 2 };
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        verdict
     }
 
     /// Asserts that some seeds pass, and that at least half of their requests succeed.

@@ -80,7 +80,15 @@ impl Net {
         let members = (0..NODES).map(Self::peer).collect::<Vec<_>>().join(",");
         for node in 0..NODES {
             let peer = Self::peer(node);
-            let args = ["serve", "--in-memory", "--peer", &peer, "--initial-cluster", &members];
+            let args = [
+                "serve",
+                "--in-memory",
+                "--peer",
+                &peer,
+                "--initial-cluster",
+                &members,
+                "--trusted-network",
+            ];
             self.nodes.push(Process::run(&peer, self.orrery(node, &args)));
         }
     }
@@ -141,11 +149,8 @@ fn majority_serves_during_a_partition_and_the_minority_catches_up() {
     let alone = net.get(2, "quorum").unwrap_err();
     assert!(alone.starts_with("error: TIMEOUT "), "{alone}");
     assert_eq!(net.get(2, "one"), Ok("before".into()), "ONE may be stale");
-    let unknown = net.put(2, "alone").unwrap_err();
-    assert!(
-        ["error: TIMEOUT ", "error: CLOCK "].iter().any(|error| unknown.starts_with(error)),
-        "{unknown}"
-    );
+    let refusal = net.put(2, "alone").unwrap_err();
+    assert!(refusal.starts_with("error: UNAVAILABLE "), "{refusal}");
     // A link not detected as broken would stay in use, in TCP retransmission backoff, long after the network heals.
     for (node, peer_field) in [(0, "peer_n3"), (1, "peer_n3"), (2, "peer_n1"), (2, "peer_n2")] {
         eventually("the broken links are detected", || {
@@ -153,12 +158,11 @@ fn majority_serves_during_a_partition_and_the_minority_catches_up() {
         });
     }
     net.set_link(2, true);
-    // The write that timed out is the newest if it was applied, so the nodes may converge on either value.
     let settled = eventually("all nodes agree", || {
         let found: Vec<_> = (0..NODES).map(|node| net.get(node, "one")).collect();
         let first = found[0].clone().ok().filter(|value| value != "before")?;
         found.iter().all(|value| value.as_ref() == Ok(&first)).then_some(first)
     });
-    assert!(["during", "alone"].contains(&settled.as_str()), "{settled}");
+    assert_eq!(settled, "during");
     assert_eq!(net.get(2, "quorum"), Ok(settled));
 }

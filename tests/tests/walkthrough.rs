@@ -137,23 +137,23 @@ const DEVELOPMENT: &[Entry] = &[
 const MEMBERS: &[Entry] = &[
     entry(
         "orrery serve --client 10.0.0.1:7001 --peer 10.0.0.1:17001 --data /var/lib/orrery --initial-cluster \
-         10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --replication 3",
+         10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --replication 3 --password-file /etc/orrery/password",
         &[
             "orrery serve --client {n1} --peer {p1} --initial-cluster {p1},{p2},{p3} --replication 3",
             "orrery serve --client {n2} --peer {p2} --initial-cluster {p1},{p2},{p3} --replication 3",
             "orrery serve --client {n3} --peer {p3} --initial-cluster {p1},{p2},{p3} --replication 3",
         ],
         Expect::Serves,
-        "local addresses, and no data directory",
+        "local addresses, no data directory, and no password",
     ),
     entry(
-        "orrery serve --join 10.0.0.1:17001,10.0.0.2:17001 --client 10.0.0.4:7001 --peer 10.0.0.4:17001",
+        "orrery serve --join 10.0.0.1:17001,10.0.0.2:17001 --client 10.0.0.4:7001 --peer 10.0.0.4:17001 --password-file password",
         &[
             "orrery serve --join {p1},{p2} --client {n4} --peer {p4}",
             "orrery serve --join {p1},{p2} --client {n5} --peer {p5}",
         ],
         Expect::Serves,
-        "local addresses",
+        "local addresses, and no password",
     ),
     shown("orrery ring").with("--connect {n1}", PORTS),
     shown("orrery ring --connect 10.0.0.1:7001").with("--connect {n2}", PORTS),
@@ -183,19 +183,19 @@ const MEMBERS: &[Entry] = &[
 const ZONES: &[Entry] = &[
     entry(
         "orrery serve --zone eu-west-1a --initial-cluster 10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --client \
-         10.0.0.1:7001 --peer 10.0.0.1:17001",
+         10.0.0.1:7001 --peer 10.0.0.1:17001 --password-file password",
         &[
             "orrery serve --zone a --initial-cluster {p1},{p2},{p3} --client {n1} --peer {p1}",
             "orrery serve --zone a --initial-cluster {p1},{p2},{p3} --client {n2} --peer {p2}",
             "orrery serve --zone b --initial-cluster {p1},{p2},{p3} --client {n3} --peer {p3}",
         ],
         Expect::Serves,
-        "local addresses, and other zones",
+        "local addresses, other zones, and no password",
     ),
     shown("orrery ring --wait").with("--connect {n1}", PORTS),
     entry(
         "orrery serve --zone eu-west-1a --initial-cluster 10.0.0.1:17001,10.0.0.2:17001,10.0.0.3:17001 --client \
-         10.0.0.1:7001 --peer 10.0.0.1:17001",
+         10.0.0.1:7001 --peer 10.0.0.1:17001 --password-file password",
         &["orrery serve --zone c --interim-zone b --join {p1} --client {n4} --peer {p4}"],
         Expect::Serves,
         "a joiner that starts a new zone",

@@ -15,4 +15,4 @@ configMapGenerator:
 images:
   - name: orrery
     newName: registry.example.com/orrery
-    newTag: 0.3.0
+    newTag: 0.4.0

@@ -67,6 +67,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            # The password of clients, and the secret of peers. `orrery` commands in the pod use it too.
+            - name: ORRERY_PASSWORD
+              valueFrom:
+                secretKeyRef: { name: orrery-password, key: password }
             - name: ORRERY_CONFIG
               value: /etc/orrery/config/orrery.toml
             # Below the volume's root, where the preStop hook puts its marker.

@@ -8,6 +8,8 @@ spec:
       containers:
         - name: orrery
           env:
+            - name: ORRERY_PASSWORD
+              $patch: delete
             - name: ORRERY_ACL_FILE
               value: /etc/orrery/security/users.acl
             - name: ORRERY_TLS_CA

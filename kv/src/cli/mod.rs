@@ -94,7 +94,7 @@ enum Command {
     Ring(ring::plan::RingArgs),
     /// Verify the data directory of a stopped node, without modifying it. Exits with 1 if it is corrupt.
     Check(node::check::CheckArgs),
-    /// Back up a running cluster to a directory, or resume an interrupted backup.
+    /// Back up a running cluster to a directory.
     Backup(backup::create::BackupArgs),
     /// Restore a backup into a cluster of any size. Records keep their versions, so newer values and deletes in the
     /// cluster win, unless --undelete or --overwrite is given.
@@ -201,12 +201,14 @@ impl Command {
 }
 
 /// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, 2 on invalid usage, and 3 after an
-/// import that skipped keys.
+/// import, an export or a restore that has left out keys.
 pub fn main() -> ExitCode {
     let (command, layers) = parse(std::env::args_os().collect());
     let wants_json = command.wants_json();
     let incomplete = match command {
-        Command::Import(_) | Command::Export(_) => transfer::SKIPPED_KEYS,
+        Command::Import(_) | Command::Export(_) | Command::Restore(_) => {
+            client::omissions::OMITTED_KEYS
+        }
         _ => 1,
     };
     let code = match run(command, &layers) {

@@ -126,8 +126,8 @@ const SLOT_MAP_MAX_AGE: Duration = Duration::from_secs(5);
 /// The configuration of a [`Client`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConfig {
-    /// The consistency level of reads. The default, `None`, uses each node's default level, which is QUORUM unless
-    /// configured otherwise. [`Level::Session`] is not supported.
+    /// The consistency level of reads. The default, `None`, uses each node's default level, which is LINEARIZABLE
+    /// unless configured otherwise. [`Level::Session`] is not supported.
     pub read: Option<Level>,
     /// The consistency level of writes. The default, `None`, uses each node's default level. [`Level::Session`] is not
     /// supported.

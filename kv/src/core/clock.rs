@@ -166,6 +166,8 @@ pub struct ClockGuard {
     joiners: NodeMap<()>,
     /// Whether this node is an established member, so that its own clock has a vote.
     is_established: bool,
+    /// The number of other established members.
+    peers: usize,
 }
 
 impl ClockGuard {
@@ -182,6 +184,7 @@ impl ClockGuard {
             regressed_peers: NodeMap::default(),
             joiners: NodeMap::default(),
             is_established: true,
+            peers: 0,
         }
     }
 
@@ -192,6 +195,7 @@ impl ClockGuard {
         let joiners = ring.states().iter().filter(|(_, state)| !state.is_old());
         self.joiners = joiners.map(|(node, _)| (node, ())).collect();
         self.is_established = ring.states().get(me).is_some_and(|state| state.is_old());
+        self.peers = ring.old_members() - usize::from(self.is_established);
     }
 
     /// Iterates over the measured peers that have a vote, with their offsets.
@@ -368,6 +372,17 @@ impl ClockGuard {
     ) -> Result<(), ClockError> {
         self.check_write(peers, clock, env)?;
         if !self.is_on() || peers == 0 || self.are_all_near() || self.has_majority(peers) {
+            Ok(())
+        } else {
+            Err(ClockError::NotCompared)
+        }
+    }
+
+    /// Checks whether a read may report a value as expired by the wall clock: most of the established members' clocks must
+    /// agree with it.
+    pub(crate) fn check_expired_read(&self, env: &impl Clock) -> Result<(), ClockError> {
+        self.check_offsets(self.peers, env)?;
+        if !self.is_on() || self.peers == 0 || self.has_majority(self.peers) {
             Ok(())
         } else {
             Err(ClockError::NotCompared)

@@ -19,11 +19,11 @@ pub enum Level {
     /// One replica, but a read never returns an older version than its connection has seen.
     Session,
     /// A majority of the replicas.
-    #[default]
     Quorum,
     /// All replicas.
     All,
     /// A majority of the replicas. A write takes two rounds: it reads the versions, then writes a higher one.
+    #[default]
     Linearizable,
 }
 

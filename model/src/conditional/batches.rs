@@ -5,7 +5,7 @@
 //! - `at(ms)` is a wall clock time, relative to the start.
 //! - A *goal* is a state that the model must reach.
 
-use kv::core::env::ShardTimer;
+use kv::core::{env::ShardTimer, quorum::Level};
 use sim::scenario::conditional::Op;
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
 
 /// Returns all models of batches.
 pub(super) fn all() -> Vec<ConditionalModel> {
-    vec![quorum(), fetch(), reissue(), increment(), ring_change()]
+    vec![quorum(), fetch(), reissue(), increment(), versions(), racing(), ring_change()]
 }
 
 /// Returns a model in which n1 and n2, a majority, hold a record. `states` is the expected number of distinct states.
@@ -114,6 +114,47 @@ fn increment() -> ConditionalModel {
             "a conditional command reads in a batch, beside plain requests",
             3_470,
         )
+    }
+}
+
+fn versions() -> ConditionalModel {
+    ConditionalModel {
+        level: Level::Linearizable,
+        // The clock of n3 is behind the initial record, which it lacks, so only its query gets it a high enough version.
+        clocks: vec![at(0), at(0), at(-500)],
+        plans: vec![
+            via(3, Op::Set(20)),
+            via(3, Op::Set(30)).starting(Start::Pipelined),
+            via(1, Op::Get).after(0),
+        ],
+        script: vec![
+            Incident::Timer(3, ShardTimer::Hedge),
+            Incident::Timer(3, ShardTimer::Timeout),
+        ],
+        losses: 1,
+        ..batched(
+            "batch-versions",
+            "two writes with a slow clock query the versions in one batch",
+            1_513,
+        )
+    }
+}
+
+fn racing() -> ConditionalModel {
+    let builds_on_it: Goal =
+        ("an increment builds on the later plain write", |_, world| returns(world, 2, 31));
+
+    ConditionalModel {
+        level: Level::Linearizable,
+        clocks: vec![at(0), at(0), at(-50)],
+        plans: vec![
+            via(2, Op::Set(20)),
+            via(3, Op::Set(30)),
+            via(1, Op::Increment),
+            via(1, Op::Get).after(2),
+        ],
+        goals: vec![ALL_ANSWERED, builds_on_it],
+        ..batched("batch-race", "two writes at the default level race with an increment", 51_344)
     }
 }
 

@@ -131,6 +131,8 @@ pub struct Host {
     pub proposes: bool,
     /// Whether the shard sends its requests in batches.
     pub batches: bool,
+    /// The level of its plain requests.
+    pub level: Level,
     /// The journal, if the node will restart.
     pub journal: Option<Recovered>,
     /// The clients' operations in flight, by their index.
@@ -197,7 +199,7 @@ impl Node {
         match event.clone() {
             Event::Clients(ops) => {
                 for (client, op) in ops {
-                    local.push_back(request(RequestId(client as u64), slot, op));
+                    local.push_back(request(RequestId(client as u64), slot, op, host.level));
                     host.ops.insert(client, op);
                 }
             }
@@ -250,9 +252,8 @@ pub fn number_in(value: &Value) -> i64 {
 }
 
 /// Returns the input for a client's operation: a plain one goes to the shard, a conditional one to the register machine.
-fn request(id: RequestId, slot: Slot, op: Op) -> Local {
+fn request(id: RequestId, slot: Slot, op: Op, level: Level) -> Local {
     let key = Key::trusted(KEY);
-    let level = Level::Quorum;
     let plain = |request| Local::Shard(Input::Request(id, slot, request));
 
     match op {

@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use kv::core::{
     env::ShardTimer,
+    quorum::Level,
     record::{Record, Version},
     ring::{Change, Joiner, Ring},
     time::{Deadline, Micros, Timestamp},
@@ -80,6 +81,7 @@ pub(super) fn base(name: &'static str, about: &'static str, states: usize) -> Co
         clocks: vec![at(0); 3],
         proposers: vec![1, 2],
         batches: false,
+        level: Level::Quorum,
         initial: None,
         plans: Vec::new(),
         script: Vec::new(),

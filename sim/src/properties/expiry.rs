@@ -1,7 +1,8 @@
 //! P17 expiry: a value is readable until its expiry time and not afterwards, within the drift bound.
 //!
-//! A read's coordinator uses its own clock, and each replica turns an expired value into a tombstone by its own. So a
-//! value must be readable while no clock has passed its expiry time, and must be gone once the coordinator's has.
+//! A read's coordinator uses its own clock, and each replica turns an expired value into a tombstone by its own. Neither
+//! acts on a clock that most others contradict. So a value must be readable while no trusted clock has passed its expiry time,
+//! and must not be returned once the coordinator's has.
 //!
 //! A value that a replica has expired stays expired, even if the clocks are then set back. So no replica may expire it before
 //! most of the clocks agree, and no coordinator may take an expiry time from a clock that is behind them.
@@ -132,7 +133,7 @@ impl Deadlines {
         // A value must be gone if it had expired when the read began, and present while no clock can have expired it.
         let is_expired = record.value.is_none();
         let expires_late = !is_expired && expiry.has_passed(begun);
-        let expires_early = is_expired && !self.may_have_passed(context, op.node, *expiry);
+        let expires_early = is_expired && !self.may_have_passed(context, *expiry);
         if !expires_late && !expires_early {
             return Ok(is_expired);
         }
@@ -186,24 +187,15 @@ impl Deadlines {
         }
     }
 
-    /// Returns whether the coordinator's clock, or any that was trusted, may have passed an expiry time.
-    fn may_have_passed(
-        &self,
-        context: &StepContext<'_, Store>,
-        coordinator: u32,
-        expiry: Deadline,
-    ) -> bool {
+    /// Returns whether a clock that was trusted may have passed an expiry time.
+    fn may_have_passed(&self, context: &StepContext<'_, Store>, expiry: Deadline) -> bool {
         // Without a drift bound, some replica's clock may have passed any expiry time.
         let drift = context.setup.config.max_clock_drift;
         if drift.0 == 0 {
             return true;
         }
 
-        let mut latest = true_time(context.at_us).plus(drift).plus(self.peak_lead);
-        if let Some(own) = wall_time(context, coordinator, context.at_us) {
-            latest = latest.max(own);
-        }
-        expiry.has_passed(latest)
+        expiry.has_passed(true_time(context.at_us).plus(drift).plus(self.peak_lead))
     }
 
     fn expiry_of(&self, key: &str, version: Version) -> Option<&Deadline> {

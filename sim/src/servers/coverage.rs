@@ -70,6 +70,12 @@ pub enum Sometimes {
     /// A process got SIGTERM shortly before a crash.
     #[strum(serialize = "a process received SIGTERM")]
     Terminated,
+    /// Plain and conditional commands raced on a key at the default levels, and all succeeded.
+    #[strum(serialize = "commands raced at the default levels")]
+    DefaultLevelsRaced,
+    /// Processes without the secret of the peers asked to join, and were refused.
+    #[strum(serialize = "a stranger was refused")]
+    StrangerRefused,
     /// A final SCAN returned the correct keys.
     #[strum(serialize = "keys were listed")]
     Listed,

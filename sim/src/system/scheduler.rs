@@ -17,7 +17,6 @@ use kv::{
         conditional::{RegisterBody, RegisterMessage},
         env::{Reply, Request},
         message::{Body, Message, ShardBody},
-        quorum::Level,
         record::scan_position,
         ring::Change,
         shard::{LocalOutcome, LocalRequest, Shard},
@@ -442,13 +441,10 @@ fn is_request(exchange: &Exchange) -> bool {
 
 /// Returns a request's form for the fast path, if a connection would try that.
 fn as_local<'a>(node: &Node<impl Ports>, request: &'a Request) -> Option<LocalRequest<'a>> {
-    // A read qualifies unless it needs a minimum version. A write needs a value, no TTL, and a level below
-    // LINEARIZABLE.
+    // A read qualifies unless it needs a minimum version. A write needs a value, and no TTL.
     let value = match request {
         Request::Get { at_least: None, .. } => None,
-        Request::Put { value: Some(value), level, .. }
-            if value.deadline().is_none() && *level != Level::Linearizable =>
-        {
+        Request::Put { value: Some(value), .. } if value.deadline().is_none() => {
             Some(value.as_bytes())
         }
         Request::Get { .. } | Request::Put { .. } | Request::Restore { .. } => return None,

@@ -78,7 +78,7 @@ fn wildcard_listen_address_requires_an_advertised_address() {
     let advertised = [local(port), local(port + 10_000)].map(|address| address.to_string());
     let args =
         ["serve", "--client", &client, "--peer", &peer, "--advertise-client", &advertised[0]];
-    let args = [&args[..], &["--advertise-peer", &advertised[1]]].concat();
+    let args = [&args[..], &["--advertise-peer", &advertised[1], "--trusted-network"]].concat();
     let args: Vec<String> = args.into_iter().map(String::from).collect();
     let mut first = Process::start("first", &args);
     assert_eq!(wait_until_ready(&mut first), "n1");

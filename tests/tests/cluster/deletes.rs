@@ -5,15 +5,8 @@ use serde_json::Value;
 use tests::{
     cluster::Cluster,
     process::{eventually, orrery},
-    rings::{assert_filled, fill},
+    rings::{assert_filled, fill, info_field},
 };
-
-/// Returns the value of an INFO field.
-fn info_field(cluster: &Cluster, node: u16, name: &str) -> String {
-    let info: String = redis::cmd("INFO").query(&mut cluster.connect(node)).unwrap();
-    let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("no {name} in {info}")).to_string()
-}
 
 /// Runs `orrery --json` against the first node. Returns the exit code and the parsed output.
 fn run(cluster: &Cluster, args: &[&str]) -> (Option<i32>, Value) {
@@ -45,7 +38,7 @@ fn purged_tombstones_block_restore_of_an_older_backup() {
         });
     }
     let (code, report) = run(&cluster, &["restore", &backup]);
-    assert_eq!((code, &report["too_late"]), (Some(1), &COUNT.into()), "{report}");
+    assert_eq!((code, &report["too_late"]), (Some(3), &COUNT.into()), "{report}");
     assert_eq!(info_field(&cluster, 0, "live_records"), "0");
     let (code, report) = run(&cluster, &["restore", &backup, "--anew"]);
     assert_eq!((code, &report["too_late"]), (Some(0), &COUNT.into()), "{report}");

@@ -6,14 +6,8 @@ use redis::{Commands as _, Connection, cmd};
 use tests::{
     cluster::Cluster,
     process::{eventually, orrery},
+    rings::info_field,
 };
-
-/// Returns the value of an INFO field.
-fn info_field(cluster: &Cluster, node: u16, name: &str) -> String {
-    let info: String = cmd("INFO").query(&mut cluster.connect(node)).unwrap();
-    let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-    line.unwrap_or_else(|| panic!("no {name} in {info}")).to_string()
-}
 
 fn set(connection: &mut Connection, key: &str, options: &[&str]) {
     cmd("SET").arg(key).arg("v").arg(options).exec(connection).unwrap();

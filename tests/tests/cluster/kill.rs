@@ -156,6 +156,9 @@ fn without_a_majority_quorum_times_out_and_one_succeeds() {
     let () = connection.set("a", "before").unwrap();
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
+    let error = connection.set::<_, _, ()>("a", "never").unwrap_err();
+    assert_eq!(error.code(), Some("UNAVAILABLE"));
+    let () = redis::cmd("CONSISTENCY").arg(&["WRITE", "quorum"]).query(&mut connection).unwrap();
     let error = connection.set::<_, _, ()>("a", "after").unwrap_err();
     assert_eq!(error.code(), Some("TIMEOUT"));
     assert!(error.to_string().contains("may or may not take effect"), "{error}");

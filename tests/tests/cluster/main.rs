@@ -5,6 +5,7 @@ mod clock_skew;
 mod concurrent_changes;
 mod conditional;
 mod consistency_levels;
+mod defaults;
 mod deletes;
 mod expiry;
 mod founders;

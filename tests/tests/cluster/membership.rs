@@ -337,7 +337,7 @@ fn blocked_eviction_in_a_two_member_cluster_reports_the_remedy() {
     let client_address = cluster.address(0).to_string();
     let (code, _, message) = orrery(&["put", "a", "b", "--connect", &client_address]);
     assert_eq!(code, Some(1));
-    assert!(message.starts_with("error: TIMEOUT "), "{message}");
+    assert!(message.starts_with("error: UNAVAILABLE "), "{message}");
     let args = ["evict", "n2", "--connect", &client_address].map(String::from);
     let mut evict = Process::start("evict", &args);
     evict.logs("only 1 of 2 members are reachable, and changes need a majority");

@@ -41,9 +41,9 @@ fn command_that_waits_for_its_key_does_not_hold_up_other_keys() {
     let cluster = Cluster::start(2, &args);
     let mut observer = cluster.session(0);
     let is_local = |key: &String| {
-        let before = observer.ask("DBSIZE");
+        let before = observer.ask("INFO keyspace");
         observer.wait_for(&format!("SET {key} old"), "OK");
-        observer.ask("DBSIZE") != before
+        observer.ask("INFO keyspace") != before
     };
     let (local, remote): (Vec<_>, Vec<_>) = (0..20).map(|n| format!("k{n}")).partition(is_local);
     let local = &local[0];
@@ -57,9 +57,10 @@ fn command_that_waits_for_its_key_does_not_hold_up_other_keys() {
     assert!(stream.peek(&mut [0]).is_err(), "no reply overtakes that of the first command");
 }
 
-/// Starts two nodes, and stops the second, so that no write completes.
+/// Starts two nodes, and stops the second, so that no write completes. At QUORUM, the first still stores each.
 fn stalled_cluster() -> Cluster {
-    let cluster = Cluster::start(2, &["--evict-after", "0", "--request-timeout", "60s"]);
+    let args = ["--evict-after", "0", "--request-timeout", "60s", "--default-write", "quorum"];
+    let cluster = Cluster::start(2, &args);
     cluster.session(0).wait_for("SET k old", "OK");
     cluster.nodes[1].signal(Signal::STOP);
     cluster

@@ -33,9 +33,9 @@ fn commands_are_counted_by_name_level_and_outcome_without_keys() {
 
     let (_, metrics) = get(http, "/metrics");
     for (command, level, outcome) in [
-        ("set", "quorum", "ok"),
-        ("set", "quorum", &code.to_lowercase()),
-        ("get", "quorum", "ok"),
+        ("set", "linearizable", "ok"),
+        ("set", "linearizable", &code.to_lowercase()),
+        ("get", "linearizable", "ok"),
         ("get", "one", "ok"),
         ("get", "one", "err"),
         ("unknown", "none", "err"),
@@ -70,15 +70,15 @@ fn scripts_and_transactions_are_measured_with_a_level() {
     let http = cluster.nodes[0].http_address();
     let mut client = cluster.connect(0);
     for (command, level) in [
-        ("eval return 1 key", "quorum"),
-        ("evalsha 0 1 key", "quorum"),
+        ("eval return 1 key", "linearizable"),
+        ("evalsha 0 1 key", "linearizable"),
         ("eval_ro return 1 key", "all"),
         ("evalsha_ro 0 1 key", "all"),
         ("watch key", "all"),
         ("multi", "none"),
         ("incr key", "none"),
         ("set key 1", "none"),
-        ("exec", "quorum"),
+        ("exec", "linearizable"),
     ] {
         let words: Vec<&str> = command.split(' ').collect();
         // The level does not depend on the outcome.

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tests::{
     cluster::{Cluster, ask, stream},
     process::{Process, eventually},
-    rings::fill,
+    rings::{fill, info_field},
 };
 
 use crate::get;
@@ -90,5 +90,5 @@ fn node_is_ready_only_with_the_records_that_it_missed() {
     fill(&cluster, 0, 10 * RECORDS);
     cluster.nodes[2] = cluster.process(2);
     await_ready(&cluster.nodes[2]);
-    assert_eq!(ask(&cluster.stream(2), "DBSIZE\r\n"), [format!(":{}", 10 * RECORDS)]);
+    assert_eq!(info_field(&cluster, 2, "live_records"), (10 * RECORDS).to_string());
 }

@@ -240,3 +240,29 @@ fn error_names_the_side_and_the_option_that_it_concerns() {
     assert_eq!(code, Some(1), "{errors}");
     assert!(errors.contains("is not a serving Orrery node"), "{errors}");
 }
+
+#[test]
+fn transfer_replaces_a_key_that_differs_only_on_request() {
+    let Some(redis) = Redis::start(&[]) else { return };
+    let cluster = Cluster::start(1, &[]);
+    let url = redis.url();
+
+    for (command, mut source, mut target) in [
+        ("import", redis.connect(), cluster.connect(0)),
+        ("export", cluster.connect(0), redis.connect()),
+    ] {
+        run::<()>(&mut source, "MSET same 1 changed 100 longer 100 expiring 1");
+        run::<()>(&mut target, "MSET same 1 changed 150 longer 1000");
+        run::<()>(&mut target, "SET expiring 1 EX 1000");
+
+        for flags in [&["--dry-run"][..], &[]] {
+            let (code, report) = transfer(&cluster, &[&[command, &url], flags].concat());
+            assert_eq!(code, Some(3), "{report}");
+            assert_eq!((&report["copied"], &report["skipped"]), (&json!(1), &json!(3)));
+            assert_eq!(run::<u32>(&mut target, "GET changed"), 150);
+        }
+
+        assert_copies(transfer(&cluster, &[command, &url, "--overwrite"]), 4);
+        assert_eq!(dump(&mut target), dump(&mut source));
+    }
+}

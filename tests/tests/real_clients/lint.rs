@@ -11,6 +11,9 @@ const BENCHMARK_CASES: [&str; 2] = ["ioredis", "postgresjs"];
 /// The scripts that have type annotations.
 const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/front/cpython");
 
+/// The generator of suites, which has them too.
+const AGREEMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/agreement");
+
 /// The plug-ins of test runners.
 const PLUG_INS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/exec/runner");
 
@@ -66,11 +69,12 @@ fn python_scripts_pass_ruff_and_mypy() {
     let benchmark = format!("{examples}/../benchmark");
     let sample = format!("{examples}/../tests/front/flaky/pytest_sample");
     let arguments = format!(
-        "--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}' '{PLUG_INS}' '{TRACER}' '{sample}'"
+        "--config ruff.toml sources/*/*.py '{examples}' '{benchmark}' '{TYPED}' '{AGREEMENT}' '{PLUG_INS}' '{TRACER}' '{sample}'"
     );
     let check = format!(
         "python/bin/ruff check {arguments} && python/bin/ruff format --diff {arguments} \
          && python/bin/mypy --strict '{TYPED}' && python/bin/mypy --strict '{benchmark}' \
+         && python/bin/mypy --strict '{AGREEMENT}' \
          && python/bin/mypy {LENIENT} '{PLUG_INS}'/*.py && python/bin/mypy {LENIENT} '{sample}' \
          && python/bin/mypy {LENIENT} '{TRACER}' \
          && for example in '{examples}'/*/; do \

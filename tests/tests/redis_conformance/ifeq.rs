@@ -51,8 +51,10 @@ const CASES: &[(&str, &str)] = &[
 fn set_with_ifeq_writes_only_over_an_equal_value() {
     let users = path("users.acl");
     for setup in SETUPS {
-        let cluster =
-            Cluster::start(setup.nodes, &[&PATIENT[..], &["--acl-file", &users]].concat());
+        let cluster = Cluster::start(
+            setup.nodes,
+            &[&PATIENT[..], &["--acl-file", &users, "--trusted-network"]].concat(),
+        );
         let connection = cluster.stream(0);
         send_command(&connection, &format!("HELLO {}", setup.protocol));
         for (command, expected) in CASES {

@@ -284,7 +284,7 @@ fn path(name: &str) -> String {
 /// the replies that this setup provides.
 fn mismatches(cases: &mut [Case], setup: Setup, users: Option<&str>, renews: bool) -> Vec<String> {
     let mut args = [&PATIENT[..], &["--max-value", "1048576", "--max-key", "512"]].concat();
-    args.extend(users.into_iter().flat_map(|users| ["--acl-file", users]));
+    args.extend(users.into_iter().flat_map(|users| ["--acl-file", users, "--trusted-network"]));
     let cluster = Cluster::start(setup.nodes, &args);
     let ours = replies(cluster.address(0), setup, cases);
     let theirs = Redis::start(users).map(|redis| replies(redis.address, setup, cases));

@@ -90,5 +90,5 @@ fn moved_directory_stays_the_same_member() {
     copy(&cluster.data(2), &moved);
     let mut process = start_n3(&cluster, &moved, 2);
     assert!(process.line("ready ").unwrap().ends_with("node=n3"));
-    await_links_to_n3(&cluster, "health=ok,oom=0,protocol=23");
+    await_links_to_n3(&cluster, "health=ok,oom=0,protocol=24");
 }

@@ -205,9 +205,9 @@ fn coordinator_rejects_only_writes_whose_owner_is_full() {
     let mut owner = cluster.connect(1);
     let mut tag_of_n2 = |wanted: bool| {
         let is_wanted = |tag: &String| {
-            let before = reply(&mut owner, &["DBSIZE"]);
+            let before = reply(&mut owner, &["INFO", "keyspace"]);
             await_reply(&mut coordinator, &["SET", &format!("{{{tag}}}{wanted}"), "v"], "OK");
-            (reply(&mut owner, &["DBSIZE"]) != before) == wanted
+            (reply(&mut owner, &["INFO", "keyspace"]) != before) == wanted
         };
         (0..100).map(|tag| tag.to_string()).find(is_wanted).unwrap()
     };
@@ -284,7 +284,8 @@ fn transaction_is_rejected_if_memory_runs_out_before_exec() {
 
 #[test]
 fn hints_give_way_to_writes() {
-    let flags = ["--replication", "1", "--evict-after", "0", "--workers", "4"];
+    // At LINEARIZABLE, a write without a majority gets no version, and so leaves no hint.
+    let flags = ["--replication=1", "--evict-after=0", "--workers=4", "--default-write=quorum"];
     let mut cluster = Cluster::start(2, &[&LIMITED[..], &flags].concat());
     cluster.nodes[1].kill();
     let mut connection = cluster.connect(0);

@@ -348,7 +348,7 @@ fn script_reaches_only_its_declared_key() {
 #[test]
 fn each_call_of_a_script_needs_the_permission_of_its_user() {
     let users = tempfile::NamedTempFile::new().unwrap();
-    let rules = "user app on nopass ~app:* +@all -del\nuser reader on nopass %R~* +@all\n";
+    let rules = "user default on nopass ~* +@all\nuser app on nopass ~app:* +@all -del\nuser reader on nopass %R~* +@all\n";
     std::fs::write(&users, rules).unwrap();
     let acl = ["--acl-file", users.path().to_str().unwrap()];
     let cluster = Cluster::start(1, &[&PATIENT[..], &acl].concat());

@@ -61,9 +61,9 @@ fn non_atomic_multi_times_out_if_one_key_does() {
     let mut session = cluster.session(0);
     let keys = (0..20).map(|key| format!("k{key}"));
     let is_local = |key: &String| {
-        let before = session.ask("DBSIZE");
+        let before = session.ask("INFO keyspace");
         session.wait_for(&format!("SET {key} 0"), "OK");
-        session.ask("DBSIZE") != before
+        session.ask("INFO keyspace") != before
     };
     let (local, remote): (Vec<_>, Vec<_>) = keys.partition(is_local);
     cluster.nodes[1].kill();

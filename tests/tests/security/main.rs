@@ -1,6 +1,7 @@
 //! Users and TLS, on real processes.
 
 mod certificates;
+mod closed;
 mod migration;
 mod permissions;
 mod redis_acl;

@@ -188,7 +188,8 @@ fn password_comes_from_a_file_or_the_environment() {
 #[test]
 fn no_password_appears_in_logs_or_replies() {
     let files = Files::new();
-    let cluster = Cluster::start(2, &args(&files.acl(), &[]));
+    let secret = ["--peer-secret-file", &files.write("peers", "peer-secret")];
+    let cluster = Cluster::start(2, &args(&files.acl(), &secret));
     let mut admin = Client::plain(cluster.address(0)).logged_in("admin");
     let mut shown =
         ["AUTH admin-secret admin", "AUTH app wrong-secret", "HELLO 2 AUTH app long app-secret"]

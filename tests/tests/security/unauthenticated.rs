@@ -56,9 +56,10 @@ fn node_beyond_loopback_warns_unless_it_is_protected() {
     let ca = files.path("certs/ca.crt");
     let login =
         ["--tls-ca", &ca, "--user", "admin", "--password-file", &files.path("admin.password")];
-    for (flags, login) in
-        [(Vec::new(), &[][..]), ([files.acl(), files.node_tls()].concat(), &login)]
-    {
+    for (flags, login) in [
+        (vec!["--trusted-network".into()], &[][..]),
+        ([files.acl(), files.node_tls()].concat(), &login),
+    ] {
         let port = consecutive_ports(1);
         let line = format!(
             "serve --client 0.0.0.0:{port} --advertise-client 127.0.0.1:{port} --peer 0.0.0.0:{0} --advertise-peer 127.0.0.1:{0}",
@@ -70,7 +71,7 @@ fn node_beyond_loopback_warns_unless_it_is_protected() {
         let (code, _, warnings) =
             orrery(&[&["status", "--connect", &format!("127.0.0.1:{port}")], login].concat());
         assert_eq!(code, Some(0), "{warnings}");
-        if flags.is_empty() {
+        if login.is_empty() {
             node.logs("without protection");
             assert_has(&warnings, &["warning: clients need no password", "plaintext", "can join"]);
         } else {

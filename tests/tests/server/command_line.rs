@@ -191,10 +191,14 @@ fn dev_restarts_the_cluster_in_its_data_directory() {
     let (code, _, message) = orrery(&["dev", "--nodes", "3", "--port", &port, "--data", &data]);
     assert_eq!(code, Some(1));
     assert!(message.contains("holds a 1-node cluster, but --nodes is 3"), "{message}");
-    let dev = start(&["--replication", "1", "--max-value", "999"]);
+    for flags in [["--replication", "1"], ["--max-value", "999"]] {
+        let (code, _, message) =
+            orrery(&[&["dev", "--port", &port, "--data", &data], &flags[..]].concat());
+        assert_eq!(code, Some(1));
+        assert!(message.contains(&format!("{} is {}, but", flags[0], flags[1])), "{message}");
+    }
+    let dev = start(&[]);
     assert_eq!(client().get::<_, String>("a").unwrap(), "b");
-    dev.logs("--replication 1 is ignored");
-    dev.logs("--max-value 999 is ignored");
     stop(dev);
     let other_port = consecutive_ports(1).to_string();
     let (code, _, message) = orrery(&["dev", "--port", &other_port, "--data", &data]);
@@ -340,8 +344,8 @@ fn error_replies_go_to_stderr_with_exit_code_1() {
     let list = format!("{peer},{absent}");
     let args = ["serve", "--client", &client, "--peer", &peer, "--initial-cluster", &list];
     let node = Process::start("lonely", &args.map(String::from));
-    node.logs("1 of 2 members are reachable, 2 are needed");
-    for command in [&["get", "a"][..], &["put", "a", "b"], &["del", "a"], &["leave"]] {
+    node.logs(&format!("waits for every node of --initial-cluster founders=\"{absent}\""));
+    for command in [&["get", "a"][..], &["put", "a", "b"], &["del", "a"]] {
         let (code, out, message) = orrery(&[command, &["--connect", &client]].concat());
         assert_eq!((code, out.as_str()), (Some(1), ""), "{command:?}: {message}");
         assert!(message.starts_with("error: LOADING "), "{command:?}: {message}");

@@ -78,16 +78,10 @@ fn connection_opened_before_bootstrap_is_served_afterwards() {
     drop(client);
     let client = stream(local(first));
     assert_loading(&client);
-    // The node listens shortly before it has a ring.
-    eventually("the node reports its ring", || {
-        let ring = ask(&client, "RING\r\n").remove(0);
-        assert!(!ring.contains("\"serves\": true"), "{ring}");
-        ring.contains("\"serves\": false").then_some(())
-    });
     let mut library_client = tests::cluster::connect(local(first));
     let refused = library_client.set::<_, _, ()>("b", 1).unwrap_err();
     assert!(refused.to_string().contains("nothing was done"), "{refused}");
-    let _two = start(1);
+    let _others = [start(1), start(2)];
     assert_served(&client);
     // An off-the-shelf client keeps its connection too.
     let () = library_client.set("b", 1).unwrap();

@@ -105,9 +105,9 @@ fn levels_are_chosen_per_connection_and_reset() {
     };
     let () = redis::cmd("CONSISTENCY").arg("READ").arg("ONE").query(&mut one).unwrap();
     assert_eq!(show(&mut one), ["read", "one", "write", "all"]);
-    assert_eq!(show(&mut other), ["read", "quorum", "write", "all"]);
+    assert_eq!(show(&mut other), ["read", "linearizable", "write", "all"]);
     let () = redis::cmd("RESET").query(&mut one).unwrap();
-    assert_eq!(show(&mut one), ["read", "quorum", "write", "all"]);
+    assert_eq!(show(&mut one), ["read", "linearizable", "write", "all"]);
 }
 
 #[test]

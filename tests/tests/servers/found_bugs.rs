@@ -31,7 +31,7 @@ fn assert_bug_and_control(bug: &Bug) {
     assert!(violation["what"].as_str().unwrap().contains(bug.message), "{violation:#}");
 
     // A control in which every request fails would pass most properties.
-    let control = (bug.control)(simulation).replay_stored(bug.scenario, 0);
+    let control = (bug.control)(simulation).replay_control(bug.scenario);
     let history = control["history"].as_array().unwrap();
     let has_success = history.iter().any(|request| request["outcome"].get("ok").is_some());
     assert!(history.is_empty() || has_success, "{control:#}");

@@ -7,17 +7,25 @@ use std::{
 };
 
 use redis::{Commands as _, Connection};
+use rustix::process::Signal;
 use serde_json::Value;
 use tests::{
     cluster::{Cluster, connect, consecutive_ports, local},
     process::{Process, eventually, orrery, refused},
-    rings::{assert_filled, fill, wait_until_ready},
+    rings::{assert_filled, fill, ring, wait_until_ready},
 };
 
 /// Runs `orrery` against the first node, asserts success, and returns its standard output.
 fn run_ok(cluster: &Cluster, args: &[&str]) -> String {
     let (code, text, error) = orrery(&with_node(cluster, args));
     assert_eq!(code, Some(0), "{text}{error}");
+    text
+}
+
+/// Like [`run_ok`], for a command that leaves out keys.
+fn run_incomplete(cluster: &Cluster, args: &[&str]) -> String {
+    let (code, text, error) = orrery(&with_node(cluster, args));
+    assert_eq!(code, Some(3), "{text}{error}");
     text
 }
 
@@ -81,13 +89,15 @@ fn restore_works_at_any_cluster_size_and_keeps_newer_writes() {
     connection.set::<_, _, ()>("k7", "again").unwrap();
     connection.del::<_, ()>("k2").unwrap();
     let later = values(&mut connection, &keys);
-    run_ok(&cluster, &["restore", &backup_path]);
+    let text = run_incomplete(&cluster, &["restore", &backup_path]);
+    assert!(text.contains(r#"(--overwrite replaces it): "k1""#), "{text}");
+    run_ok(&cluster, &["restore", &backup_path, "--prefer", "cluster"]);
     assert_eq!(values(&mut cluster.connect(1), &keys), later);
     assert_eq!(later["k1"].as_deref(), Some("newer"));
 }
 
 #[test]
-fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
+fn backup_resumes_on_request_and_never_overwrites_a_complete_or_foreign_one() {
     let cluster = Cluster::start(1, &[]);
     let other = Cluster::start(1, &[]);
     fill(&cluster, 0, 1_000);
@@ -109,7 +119,9 @@ fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
     assert!(error.contains("holds a backup of cluster"), "{error}");
     let oldest = fs::File::open(&parts(directory.path())[5]).unwrap();
     oldest.set_modified(std::time::UNIX_EPOCH).unwrap();
-    let (code, text, warning) = orrery(&with_node(&cluster, &["backup", &backup_path]));
+    let error = refused(&with_node(&cluster, &["backup", &backup_path]));
+    assert!(error.contains("unfinished backup (62 of 64 files)"), "{error}");
+    let (code, text, warning) = orrery(&with_node(&cluster, &["backup", &backup_path, "--resume"]));
     assert_eq!(code, Some(0), "{warning}");
     assert!(warning.contains("years old"), "{warning}");
     assert!(text.contains("; resumed with 62 of 64 files complete"), "{text}");
@@ -124,7 +136,7 @@ fn backup_resumes_but_never_overwrites_a_complete_or_foreign_one() {
     assert!(error.contains("slots-16128-16383.jsonl is corrupt"), "{error}");
     fs::remove_file(&all_parts[3]).unwrap();
     let error = refused(&with_node(&cluster, &["backup", &backup_path]));
-    assert!(error.contains("delete that file and run the backup again"), "{error}");
+    assert!(error.contains("delete the corrupt file, and run the backup again"), "{error}");
     fs::write(&all_parts[3], &before[3]).unwrap();
     let count: usize = redis::cmd("DBSIZE").query(&mut other.connect(0)).unwrap();
     assert_eq!(count, 0);
@@ -235,12 +247,13 @@ fn restore_counts_superseded_records_and_flags_bring_them_back() {
     redis::cmd("FLUSHALL").exec(&mut connection).unwrap();
     connection.mset::<_, _, ()>(&[("k1", "newer"), ("k9", "newer")]).unwrap();
 
-    let text = run_ok(&cluster, &["restore", &backup_path]);
+    let text = run_incomplete(&cluster, &["restore", &backup_path]);
     assert!(text.starts_with("0 records restored ("), "{text}");
-    assert!(text.contains("\n599 records NOT restored: their keys were deleted"), "{text}");
-    assert!(text.contains("\n2 records NOT restored: their keys have newer values"), "{text}");
+    assert!(text.contains("\n  599 keys, deleted after the backup (--undelete"), "{text}");
+    assert!(text.contains("\n  1 key, with a newer value (--overwrite"), "{text}");
     let counts = |flag: &str| {
-        let json = run_ok(&cluster, &["restore", &backup_path, "--json", flag]);
+        let run = if flag == "--overwrite" { run_ok } else { run_incomplete };
+        let json = run(&cluster, &["restore", &backup_path, "--json", flag]);
         let json: Value = serde_json::from_str(&json).unwrap();
         ["records", "restored", "rewritten", "superseded", "superseded_by_delete"]
             .map(|field| json[field].as_u64().unwrap())
@@ -302,10 +315,53 @@ fn restore_replaces_a_conditional_write_only_if_told_to() {
     assert!(error.contains("--prefer"), "{error}");
     assert_eq!(all(), [Some(1), None, None]);
     let text = run_ok(&target, &["restore", path, "--prefer", "cluster"]);
-    assert!(text.contains("1 records NOT restored: their keys were deleted"), "{text}");
+    assert!(text.contains("1 key, deleted after the backup"), "{text}");
     assert_eq!(all(), [Some(1), None, Some(500)]);
     run_ok(&target, &["restore", path, "--prefer", "cluster", "--undelete"]);
     assert_eq!(all(), [Some(1), Some(500), Some(500)]);
     run_ok(&target, &["restore", path, "--prefer", "backup"]);
     assert_eq!(all(), [Some(500); 3]);
+}
+
+#[test]
+fn restore_takes_no_older_value_for_newer_than_a_counter() {
+    let source = Cluster::start(1, &[]);
+    let target = Cluster::start(1, &[]);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().to_str().unwrap();
+    source.session(0).expect(&[("SET visits 1", "OK")]);
+    target.session(0).expect(&[("SET visits 500", "OK")]);
+    source.session(0).expect(&[("INCR visits", "2")]);
+    run_ok(&source, &["backup", path]);
+
+    let text = run_incomplete(&target, &["restore", path]);
+    assert!(text.contains(r#"(--prefer backup replaces it): "visits""#), "{text}");
+    target.session(0).expect(&[("GET visits", "500")]);
+
+    run_ok(&target, &["restore", path, "--prefer", "backup"]);
+    target.session(0).expect(&[("GET visits", "2")]);
+}
+
+#[test]
+fn backup_goes_on_at_another_member_if_its_first_one_stops() {
+    let mut cluster = Cluster::start(3, &["--evict-after", "0"]);
+    fill(&cluster, 0, 1_000);
+    let directory = tempfile::tempdir().unwrap();
+    let args = with_node(&cluster, &["backup", directory.path().to_str().unwrap()]);
+
+    eventually("the client addresses of all members", || {
+        let ring = ring(0, &cluster)?;
+        ring["members"].as_array()?.iter().all(|member| member["client"].is_string()).then_some(())
+    });
+
+    // The backup waits for the stopped member, so it cannot finish before its first one is gone.
+    cluster.nodes[2].signal(Signal::STOP);
+    let args: Vec<String> = args.into_iter().map(String::from).collect();
+    let mut backup = Process::start("backup", &args);
+    eventually("the first file", || (!parts(directory.path()).is_empty()).then_some(()));
+    cluster.nodes[0].kill();
+    cluster.nodes[2].signal(Signal::CONT);
+
+    assert!(backup.wait().success(), "{}", backup.log());
+    assert!(backup.all_printed()[0].contains("1000 records"));
 }

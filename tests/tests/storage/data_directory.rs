@@ -182,15 +182,38 @@ fn nodes_sharing_a_working_directory_find_their_data_in_any_order() {
     order.sort_by_key(|port| !has_own(port));
     assert_eq!(order.map(|port| has_own(&port)), [true, true, false]);
 
-    // The previous release writes no address file. The directory's member starts last, even after a new node.
+    // The previous release writes no address file. The directory's member starts last. A new node could be any of the
+    // stopped ones at another address, so it does not start.
     fs::remove_file(shared.join("member-0001/address")).unwrap();
     let newcomer = consecutive_ports(1);
-    wait_until_ready(&mut start(newcomer));
-    assert!(has_own(&newcomer));
+    assert_eq!(start(newcomer).wait().code(), Some(1));
     for port in order {
         let mut node = start(port);
         wait_until_ready(&mut node);
         assert_eq!(connect(local(port)).get::<_, u16>("port").unwrap(), port);
     }
-    assert_eq!(fs::read_dir(cwd.path()).unwrap().count(), 4);
+    assert_eq!(fs::read_dir(cwd.path()).unwrap().count(), 3);
+}
+
+#[test]
+fn restart_at_another_peer_address_does_not_start_empty() {
+    let working = tempfile::tempdir().unwrap();
+    let start = |port, flags: &[&str]| {
+        let mut command = serve(port);
+        command.args(flags).current_dir(&working);
+        Process::run("node", command)
+    };
+    let port = consecutive_ports(2);
+    let mut node = start(port, &[]);
+    wait_until_ready(&mut node);
+    let () = connect(local(port)).set("order", "paid").unwrap();
+    node.kill();
+
+    let mut moved = start(port + 1, &[]);
+    assert_eq!(moved.wait().code(), Some(1));
+    moved.logs("add --data orrery-data");
+
+    let mut moved = start(port + 1, &["--data", "orrery-data"]);
+    wait_until_ready(&mut moved);
+    assert_eq!(connect(local(port + 1)).get::<_, String>("order").unwrap(), "paid");
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tests::{
     cluster::Cluster,
     process::{Process, eventually, orrery},
-    rings::{ask, assert_filled, fill, wait_for_members, wait_until_ready},
+    rings::{ask, assert_filled, fill, info_field, wait_for_members, wait_until_ready},
 };
 
 #[test]
@@ -48,7 +48,7 @@ fn accept_loss_lets_the_sole_survivor_serve() {
     fill(&cluster, 0, 1_000);
     // An acknowledgement needs only a majority, so wait for the third replica.
     eventually("all keys", || {
-        let keys: u64 = redis::cmd("DBSIZE").query(&mut cluster.connect(2)).unwrap();
+        let keys: u64 = info_field(&cluster, 2, "live_records").parse().unwrap();
         (keys == 1_000).then_some(())
     });
     cluster.nodes[2].signal(Signal::TERM);
@@ -101,7 +101,7 @@ fn accept_loss_bootstraps_a_new_cluster_from_corrupt_members() {
     // Every node has at least as many keys as n1 could salvage.
     for node in 0..3 {
         eventually("the salvaged keys", || {
-            let keys: u64 = redis::cmd("DBSIZE").query(&mut cluster.connect(node)).unwrap();
+            let keys: u64 = info_field(&cluster, node, "live_records").parse().unwrap();
             (keys >= values).then_some(())
         });
         cluster.connect(node).set::<_, _, ()>("after", "").unwrap();

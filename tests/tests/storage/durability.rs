@@ -15,7 +15,7 @@ use tests::{
     damage::{damage, last_written, middle, segments},
     kills::{Written, missing, restart_nodes, write_and_kill},
     process::{Process, eventually, orrery, refused},
-    rings::{ask, assert_filled, fill, ring, wait_for_members, wait_until_ready},
+    rings::{ask, assert_filled, fill, info_field, ring, wait_for_members, wait_until_ready},
     rolling::{Trial, restart_all},
 };
 
@@ -105,38 +105,48 @@ fn directory_of_an_earlier_cluster_is_rejected_and_kept() {
     }
 }
 
-#[test]
-fn member_with_old_data_does_not_stop_a_wiped_majority() {
-    let mut cluster = Cluster::start_with_data(3, &[]);
-    fill(&cluster, 0, 300);
+/// Forms a new cluster at the same addresses, with these flags. Then stops its third member, and puts back the directory that
+/// this node had before.
+fn form_again_and_restore_the_third(cluster: &mut Cluster, flags: &[&str]) {
+    fill(cluster, 0, 300);
     for node in &mut cluster.nodes {
         node.signal(Signal::TERM);
         assert!(node.wait().success());
     }
+    let old = cluster.data(2).with_extension("old");
+    fs::rename(cluster.data(2), &old).unwrap();
     for node in 0..2 {
         fs::remove_dir_all(cluster.data(node)).unwrap();
     }
-    for node in 0..2 {
-        cluster.nodes[node] = cluster.process(node as u16);
+
+    cluster.start_with(flags);
+    cluster.nodes = (0..3).map(|node| cluster.process(node)).collect();
+    for node in &mut cluster.nodes {
+        wait_until_ready(node);
     }
-    for node in cluster.nodes[..2].iter_mut() {
-        drop(wait_until_ready(node));
-    }
-    fill(&cluster, 0, 50);
+    fill(cluster, 0, 50);
+
+    cluster.nodes[2].kill();
+    fs::remove_dir_all(cluster.data(2)).unwrap();
+    fs::rename(old, cluster.data(2)).unwrap();
+}
+
+#[test]
+fn member_with_old_data_does_not_stop_a_cluster_that_was_formed_again() {
+    let mut cluster = Cluster::start_with_data(3, &[]);
+    form_again_and_restore_the_third(&mut cluster, &[]);
     thread::sleep(STEP_DOWN_WINDOW);
-    let old_member = cluster.process(2);
-    old_member.logs("restarted without the earlier data");
-    cluster.nodes[0].logs("peer rejected this process peer=n3");
-    cluster.nodes[1].logs("peer rejected this process peer=n3");
+
+    assert_eq!(cluster.process(2).wait().code(), Some(1));
     for node in 0..2 {
         assert_filled(&mut cluster.connect(node), 50);
     }
+
     // A new member that restarts does not exit either.
     cluster.nodes[0].kill();
     cluster.nodes[0] = cluster.process(0);
     assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
-    // Follow the advice in the log.
-    drop(old_member);
+
     fs::rename(cluster.data(2), cluster.data(2).with_extension("aside")).unwrap();
     cluster.nodes[2] = cluster.process(2);
     wait_until_ready(&mut cluster.nodes[2]);
@@ -148,25 +158,11 @@ fn member_with_old_data_does_not_stop_a_wiped_majority() {
 #[test]
 fn new_cluster_name_rejects_an_old_directory_at_once() {
     let mut cluster = Cluster::start_with_data(3, &["--cluster-name", "first"]);
-    fill(&cluster, 0, 300);
-    for node in &mut cluster.nodes {
-        node.signal(Signal::TERM);
-        assert!(node.wait().success());
-    }
-    for node in 0..2 {
-        fs::remove_dir_all(cluster.data(node)).unwrap();
-    }
-    cluster.start_with(&["--cluster-name", "second"]);
-    for node in 0..2 {
-        cluster.nodes[node] = cluster.process(node as u16);
-    }
-    for node in cluster.nodes[..2].iter_mut() {
-        drop(wait_until_ready(node));
-    }
+    form_again_and_restore_the_third(&mut cluster, &["--cluster-name", "second"]);
+
     cluster.start_with(&["--cluster-name", "first"]);
     let old_member = cluster.process(2);
     old_member.logs("rejected by the peer: the nodes belong to different clusters");
-    fill(&cluster, 0, 50);
     for node in 0..2 {
         assert_filled(&mut cluster.connect(node), 50);
     }
@@ -247,7 +243,7 @@ fn accept_loss_restarts_a_corrupt_last_member() {
     cluster.start_with(&["--accept-loss"]);
     cluster.nodes[0] = cluster.process(0);
     assert_eq!(wait_until_ready(&mut cluster.nodes[0]), "n1");
-    let found: usize = redis::cmd("DBSIZE").query(&mut cluster.connect(0)).unwrap();
+    let found: usize = info_field(&cluster, 0, "live_records").parse().unwrap();
     assert!((1..3_000).contains(&found), "{found} of 3000 can be read");
 }
 
@@ -257,7 +253,7 @@ fn salvaged_records_survive_a_cancelled_join() {
     let mut cluster = Cluster::start_with_data(3, &["--replication", "1"]);
     fill(&cluster, 0, 3_000);
     let keys = |cluster: &Cluster, node: u16| -> usize {
-        redis::cmd("DBSIZE").query(&mut cluster.connect(node)).unwrap()
+        info_field(cluster, node, "live_records").parse().unwrap()
     };
     let others = keys(&cluster, 0) + keys(&cluster, 1);
     cluster.nodes[2].kill();

@@ -240,7 +240,7 @@ pub fn run(options: Options) -> Result<()> {
     }
 
     let count = options.lacking;
-    writeln!(out, "catch-up of a node that was paused during {count} QUORUM writes:")?;
+    writeln!(out, "catch-up of a node that was paused during {count} writes:")?;
     for (layout, tag) in [("spread", ""), ("one tag", "{tag}")] {
         let (lacking, elapsed, cpu) = catch_up(&binary, count, |key| format!("{tag}key-{key}"))?;
         let seconds = elapsed.as_secs_f64();

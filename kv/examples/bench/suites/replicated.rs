@@ -1,4 +1,4 @@
-//! Replication: three nodes at QUORUM against a Valkey primary with two replicas, pipelines whose commands depend on each
+//! Replication: three nodes with their defaults against a Valkey primary with two replicas, pipelines whose commands depend on each
 //! other, and larger clusters.
 //!
 //! All clients connect to one process, and the CPU time is that of all processes. Data directories are in the working
@@ -63,7 +63,7 @@ pub fn run(Options { parts, pairs, workers }: &Options) -> Result<()> {
     let workers = workers.to_string();
     let suite = Suite { pairs, program: &program, directory: directory.path(), workers: &workers };
 
-    pairs.print_heading(&format!("QUORUM, R = 3, workers per node: {workers}"))?;
+    pairs.print_heading(&format!("default levels, R = 3, workers per node: {workers}"))?;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         match part {
             Part::Memory | Part::Disk | Part::Wait if !has_valkey()? => {}

@@ -23,9 +23,11 @@ use crate::{
 
 #[derive(Args)]
 pub struct BackupArgs {
-    /// Backup directory, created if missing. An unfinished backup in it is resumed. Only the current user can read the
-    /// files.
+    /// Backup directory, created if missing. Only the current user can read the files.
     dir: PathBuf,
+    /// Continue an unfinished backup in the directory. Its finished files are kept, and lack later writes.
+    #[arg(long)]
+    resume: bool,
     /// Fail if the ring keeps changing, or too many members are unreachable, for this long.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration_in("0s", "50000d", None))]
     timeout: Duration,
@@ -53,6 +55,11 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
         existing_parts < total_parts,
         "{dir_name} already holds a complete backup; choose another directory"
     );
+    ensure!(
+        existing_parts == 0 || args.resume,
+        "{dir_name} holds an unfinished backup ({existing_parts} of {total_parts} files), which lacks later writes; nothing \
+         was changed. Choose another directory, delete that one, or add --resume to keep its files"
+    );
     if let Some(age) = parts.age() {
         print_diagnostic(&format_args!(
             "warning: the existing files are up to {} old, and lack later writes; for a current backup, choose another directory",
@@ -65,8 +72,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
             continue;
         }
         let chunks = reader.chunks(slots.clone()).map(|chunk| {
-            let chunk =
-                chunk.context("completed files are kept; run the command again to resume")?;
+            let chunk = chunk.context("completed files are kept; --resume continues after them")?;
             records += chunk.len();
             values += chunk.iter().filter(|(_, record)| record.value.is_some()).count();
             Ok(chunk)
@@ -105,7 +111,7 @@ fn verify_existing(
     let mut records = 0;
     let mut values = 0;
     for slots in BackupDir::all().filter(|slots| parts.has(slots)) {
-        let advice = "delete that file and run the backup again";
+        let advice = "delete the corrupt file, and run the backup again with --resume";
         let mut part = parts.read(&slots).context(advice)?;
         ensure!(
             part.cluster == cluster,

@@ -121,7 +121,7 @@ impl BackupDir {
         ensure!(missing < all, "{display_path} contains no backup");
         ensure!(
             missing == 0,
-            "{display_path} holds an incomplete backup ({} of {all} files); resume it with orrery backup {display_path}, and the same --connect",
+            "{display_path} holds an incomplete backup ({} of {all} files); finish it with `orrery backup {display_path} --resume` at the cluster that it is from",
             all - missing
         );
         Ok(parts)

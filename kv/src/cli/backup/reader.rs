@@ -1,7 +1,7 @@
 //! Reads the records of a running cluster, with their versions, from a majority of each slot's replicas.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
     time::{Duration, Instant},
 };
@@ -82,6 +82,8 @@ pub struct ClusterReader<'a> {
     timeout: Duration,
     pub cluster: String,
     pub has_conditional_writes: bool,
+    /// The client addresses from which the ring is requested. The first is that of the last node that replied.
+    contacts: VecDeque<String>,
     /// Open connections, by client address.
     connections: BTreeMap<String, Connection>,
     /// Members that were unreachable during the last read. They are skipped for as long as the others suffice.
@@ -105,6 +107,7 @@ impl<'a> ClusterReader<'a> {
             timeout,
             cluster: String::new(),
             has_conditional_writes: false,
+            contacts: VecDeque::from([connect.address().into()]),
             connections: BTreeMap::new(),
             skipped: BTreeSet::new(),
             unreachable: BTreeSet::new(),
@@ -130,12 +133,41 @@ impl<'a> ClusterReader<'a> {
         })
     }
 
+    /// Requests the ring from the first contact that has it, and adds its members to the contacts.
     fn ring(&mut self) -> Result<Ring> {
-        let connect = self.connect.address();
-        match self.request(connect, &[b"RING".to_vec()])? {
-            RespValue::Bytes(text) => Ok(serde_json::from_slice(&text)?),
-            other => Err(anyhow!(error_message(other))),
+        let mut result = self.ring_of_first_contact();
+        for _ in 1..self.contacts.len() {
+            if result.is_ok() {
+                break;
+            }
+            self.contacts.rotate_left(1);
+            result = self.ring_of_first_contact();
         }
+
+        let ring = result?;
+        for client in ring.members.iter().filter_map(|member| member.client.as_ref()) {
+            if !self.contacts.contains(client) {
+                self.contacts.push_back(client.clone());
+            }
+        }
+        Ok(ring)
+    }
+
+    fn ring_of_first_contact(&mut self) -> Result<Ring> {
+        let contact = self.contacts[0].clone();
+        let ring: Ring = match self.request(&contact, &[b"RING".to_vec()])? {
+            RespValue::Bytes(text) => serde_json::from_slice(&text)?,
+            other => bail!(error_message(other)),
+        };
+
+        // The first ring decides which cluster is read.
+        ensure!(
+            self.cluster.is_empty() || ring.cluster == self.cluster,
+            "{contact} now belongs to cluster {}, not {}",
+            ring.cluster,
+            self.cluster
+        );
+        Ok(ring)
     }
 
     /// Sends a command to a node. Drops the connection if it fails.
@@ -197,12 +229,6 @@ impl<'a> ClusterReader<'a> {
     /// attempt instead of counting as unreachable, so that records held only by that member are not missed.
     fn try_read(&mut self, slots: &RangeInclusive<u16>, may_settle: bool) -> Result<NewestRecords> {
         let ring = self.ring()?;
-        ensure!(
-            ring.cluster == self.cluster,
-            "the node now belongs to cluster {}, not {}",
-            ring.cluster,
-            self.cluster
-        );
         let mut newest_records = NewestRecords::new();
         let mut unreachable = Vec::new();
         // A joining member has no records that the others lack.

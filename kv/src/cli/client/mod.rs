@@ -4,6 +4,7 @@ pub(super) mod advice;
 pub(super) mod cause;
 mod connection;
 pub(super) mod escape;
+pub(super) mod omissions;
 
 use std::{
     borrow::Cow,

@@ -28,14 +28,14 @@ use super::{
 };
 use crate::{
     cli::{args::PASSWORD_VARIABLE, client::print_diagnostic, signals::on_signal},
-    core::{
-        ring::{Member, MemberState, Ring},
-        types::Limits,
-    },
+    core::ring::{Member, MemberState, Ring},
     log::{Escaped, NonBlockingWriter},
     server::{
         DEFAULT_REPLICATION,
-        config::redundancy::{NEEDS_BOTH_REPLICAS, needs_both_replicas},
+        config::{
+            redundancy::{NEEDS_BOTH_REPLICAS, needs_both_replicas},
+            ring_settings::RingSettings,
+        },
     },
 };
 
@@ -240,7 +240,7 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     let wanted = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
     let replication = existing.ring.as_ref().map_or(wanted, |ring| ring.replication());
     if let Some(ring) = &existing.ring {
-        warn_about_ignored_options(args, ring);
+        check_against_ring(args, ring)?;
     }
     if needs_both_replicas(replication, args.options.default_levels()) {
         print_diagnostic(&format_args!("warning: {NEEDS_BOTH_REPLICAS}"));
@@ -284,29 +284,14 @@ pub fn run(args: &DevArgs) -> Result<bool> {
     Ok(shut_down(nodes, args, &output))
 }
 
-/// Warns about options that apply only to a new cluster. The nodes' own warnings are not shown.
-fn warn_about_ignored_options(args: &DevArgs, ring: &Ring) {
-    let replication = ring.replication();
-    if let Some(wanted) = args.replication.filter(|wanted| usize::from(*wanted) != replication) {
-        print_diagnostic(&format_args!(
-            "--replication {wanted} is ignored: this cluster has R = {replication}"
-        ));
-    }
-
-    // A default value may not have been given.
-    let defaults = Limits::default();
-    let wanted = args.limits.to_limits();
-    let actual = ring.limits();
-    for (flag, wanted, default, actual) in [
-        ("--max-key", wanted.key, defaults.key, actual.key),
-        ("--max-value", wanted.value, defaults.value, actual.value),
-    ] {
-        if wanted != default && wanted != actual {
-            print_diagnostic(&format_args!(
-                "{flag} {wanted} is ignored: this cluster has {actual}, which `orrery limits` raises"
-            ));
-        }
-    }
+/// Checks the options that apply only to a new cluster against the ring of an existing one.
+fn check_against_ring(args: &DevArgs, ring: &Ring) -> Result<()> {
+    let expected =
+        RingSettings { replication: args.replication.map(usize::from), ..RingSettings::default() };
+    let Some(mismatch) = expected.or_chosen(args.limits.to_limits()).mismatch(ring) else {
+        return Ok(());
+    };
+    bail!("--data holds a cluster with other settings: {mismatch}")
 }
 
 /// Reports the nodes that exit, until a termination signal arrives. Fails once none of the `left` nodes is running.
@@ -423,11 +408,11 @@ fn start(
     if existing.ring.is_some() && !existing.with_data.contains(&number) {
         command.args(["--join", &peers.join(",")]);
     } else {
+        command.args(["--initial-cluster", &peers.join(",")]);
+    }
+    if existing.ring.is_none() {
         let replication = args.replication.map_or(DEFAULT_REPLICATION, usize::from);
-        command
-            .args(["--initial-cluster", &peers.join(",")])
-            .args(["--replication", &replication.to_string()])
-            .args(args.limits.arguments());
+        command.args(["--replication", &replication.to_string()]).args(args.limits.arguments());
     }
     for (flag, path) in files.security.iter().flat_map(DevSecurity::flags) {
         command.arg(flag).arg(path);

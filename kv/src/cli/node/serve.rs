@@ -32,7 +32,7 @@ pub fn run(args: &ServeArgs, layers: &Layers) -> Result<bool> {
     let (mut settings, mut options) = args.to_settings(layers)?;
     let peer = settings.advertise_peer.clone();
     if args.data.is_none() && !args.in_memory {
-        settings.data = Some(options.pick_data_dir(DEFAULT_DATA_DIR.as_ref(), &peer)?);
+        settings.data = Some(options.pick_data_dir(DEFAULT_DATA_DIR.as_ref(), &settings)?);
     }
     let segments = settings.data.as_deref().map_or(0, server::count_journal_files);
     settings.places = ConnectionLimits::in_this_process(args.max_clients as usize, segments)?;

@@ -1,6 +1,7 @@
 //! `orrery import` and `orrery export`: copy string keys, with their expiry times, from and to Redis.
 //!
 //! Both list the source with SCAN and write each key with one SET, so a run can be repeated after an interruption.
+//! Unless it is to overwrite, the SET has NX, and a key that exists is read back and compared.
 
 mod info;
 mod report;
@@ -30,8 +31,6 @@ use crate::{
     tls::{Connector, pem::Identity},
 };
 
-/// The exit code of a run that has copied all keys but those that it names.
-pub const SKIPPED_KEYS: u8 = 3;
 /// Approximate bytes of values that are read and written together.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// The seconds by which the target's clock may lead the source's. Keys expire that much too early.
@@ -57,6 +56,9 @@ pub struct TransferArgs {
     /// Copy only the keys that match this glob pattern, as in SCAN.
     #[arg(long = "match", value_name = "PATTERN", default_value = "*")]
     pattern: OsString,
+    /// Replace the keys that have another value or expiry time at the target. By default they are skipped.
+    #[arg(long)]
+    overwrite: bool,
     /// Read the keys and report on them, but write nothing.
     #[arg(long)]
     dry_run: bool,
@@ -147,10 +149,7 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
                     report.vanished(count - entries.len());
                     entries.retain(|entry| fits(entry, &limits, &mut report));
                     check_clock(clock_lead, &entries)?;
-                    if !args.dry_run {
-                        target.write(&entries)?;
-                    }
-                    report.copied(&entries);
+                    deliver(args, &mut target, entries, &mut report)?;
                 }
             }
         }
@@ -162,6 +161,29 @@ pub fn run(args: &TransferArgs, direction: Direction) -> Result<bool> {
     };
     let result = copy();
     report.finish(result, args.dry_run, args.node.json)
+}
+
+/// Writes entries to the target as far as the flags allow, and reports each as copied or skipped.
+fn deliver(
+    args: &TransferArgs,
+    target: &mut Store,
+    mut entries: Vec<Entry>,
+    report: &mut Report,
+) -> Result<()> {
+    let unwritten = if args.dry_run {
+        entries.iter().collect()
+    } else {
+        target.write(&entries, args.overwrite)?
+    };
+
+    if !args.overwrite {
+        let differing = target.differing(&unwritten)?;
+        for entry in entries.extract_if(.., |entry| differing.contains(&entry.key)) {
+            report.skip(&entry.key, Skip::Differs);
+        }
+    }
+    report.copied(&entries);
+    Ok(())
 }
 
 fn check_clock(lead: i64, entries: &[Entry]) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The progress bar and the summary of a transfer.
 
-use std::{collections::BTreeMap, fmt};
+use std::fmt;
 
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -9,18 +9,11 @@ use serde_json::json;
 use super::store::Entry;
 use crate::{
     cli::client::{
-        escape::{JsonBytes, printable},
+        omissions::{Omissions, keys, print_omission},
         print_line,
     },
     log::Escaped,
 };
-
-/// The number of skipped keys that are named for each reason, in text and in JSON.
-const MAX_NAMED_IN_TEXT: usize = 3;
-const MAX_NAMED_IN_JSON: usize = 1_000;
-/// The number of a key's bytes that are quoted.
-const MAX_QUOTED_BYTES: usize = 512;
-const MAX_QUOTED_IN_SUMMARY: usize = 60;
 
 /// The reason why a key is not copied.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +23,8 @@ pub enum Skip {
     /// It exceeds this limit.
     KeyTooLong(usize),
     ValueTooLong(usize),
+    /// The target has another value or expiry time.
+    Differs,
 }
 
 impl fmt::Display for Skip {
@@ -38,6 +33,7 @@ impl fmt::Display for Skip {
             Self::Type(kind) => write!(f, "type {}", Escaped(kind)),
             Self::KeyTooLong(limit) => write!(f, "key over --max-key {limit}"),
             Self::ValueTooLong(limit) => write!(f, "value over --max-value {limit}"),
+            Self::Differs => write!(f, "different at the target, and kept without --overwrite"),
         }
     }
 }
@@ -48,8 +44,7 @@ pub struct Report {
     copied: usize,
     expiring: usize,
     vanished: usize,
-    /// For each reason, the number of keys and the first of them.
-    skipped: BTreeMap<Skip, (usize, Vec<Vec<u8>>)>,
+    skipped: Omissions<Skip>,
 }
 
 impl Report {
@@ -63,7 +58,7 @@ impl Report {
             None => (ProgressBar::no_length(), "{spinner} {human_pos} keys in {elapsed}"),
         };
         let bar = bar.with_style(ProgressStyle::with_template(template).expect("a valid template"));
-        Self { bar, is_verbose, copied: 0, expiring: 0, vanished: 0, skipped: BTreeMap::new() }
+        Self { bar, is_verbose, copied: 0, expiring: 0, vanished: 0, skipped: Omissions::default() }
     }
 
     fn advance(&self, keys: usize) {
@@ -87,17 +82,9 @@ impl Report {
 
     pub fn skip(&mut self, key: &[u8], reason: Skip) {
         if self.is_verbose {
-            let line = format!("skipped ({reason}): {}\n", quoted(key, MAX_QUOTED_BYTES));
-            // Unlike the log, this blocks instead of dropping names. The exit code reports them in any case.
-            let _ = self
-                .bar
-                .suspend(|| std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()));
+            self.bar.suspend(|| print_omission(key, &reason));
         }
-        let (count, keys) = self.skipped.entry(reason).or_default();
-        *count += 1;
-        if keys.len() < MAX_NAMED_IN_JSON {
-            keys.push(key[..key.len().min(MAX_QUOTED_BYTES)].into());
-        }
+        self.skipped.add(key, reason);
         self.advance(1);
     }
 
@@ -114,19 +101,15 @@ impl Report {
                 )
             }));
         }
-        let skipped: usize = self.skipped.values().map(|(count, _)| count).sum();
+        let skipped = self.skipped.count();
         if wants_json {
-            let reasons = self.skipped.iter().map(|(reason, (count, keys))| {
-                let keys: Vec<_> = keys.iter().map(|key| JsonBytes::new(key)).collect();
-                json!({ "reason": reason.to_string(), "count": count, "keys": keys })
-            });
             print_line(&json!({
                 "dry_run": is_dry_run,
                 "copied": copied,
                 "expiring": expiring,
                 "vanished": vanished,
                 "skipped": skipped,
-                "skipped_by_reason": reasons.collect::<Vec<_>>(),
+                "skipped_by_reason": self.skipped.json(),
             }))?;
             return Ok(skipped == 0);
         }
@@ -138,21 +121,9 @@ impl Report {
         if vanished > 0 {
             print_line(&format_args!("{} expired or changed meanwhile", keys(vanished)))?;
         }
-        for (reason, (count, named)) in &self.skipped {
-            let named = named.iter().take(MAX_NAMED_IN_TEXT);
-            let named: Vec<_> = named.map(|key| quoted(key, MAX_QUOTED_IN_SUMMARY)).collect();
-            let more = if *count > named.len() { ", … (--verbose names all)" } else { "" };
-            print_line(&format_args!("  {}, {reason}: {}{more}", keys(*count), named.join(", ")))?;
+        for line in self.skipped.lines() {
+            print_line(&line)?;
         }
         Ok(skipped == 0)
     }
-}
-
-fn keys(count: usize) -> String {
-    format!("{count} {}", if count == 1 { "key" } else { "keys" })
-}
-
-fn quoted(key: &[u8], max_bytes: usize) -> String {
-    let more = if key.len() > max_bytes { "…" } else { "" };
-    format!("\"{}{more}\"", printable(&key[..key.len().min(max_bytes)]))
 }

@@ -1,7 +1,7 @@
 //! One side of a transfer: a server or cluster that speaks the Redis protocol.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -25,12 +25,25 @@ use crate::{
 /// The COUNT of each SCAN.
 const PAGE_KEYS: &[u8] = b"1000";
 
+/// Expiry times that differ by less count as equal. Before Redis 7 they are converted from relative ones, which is inexact.
+const EXPIRY_TOLERANCE_MS: u64 = 1_000;
+
 /// A string key.
 pub struct Entry {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
     /// Unix time in milliseconds.
     pub expires_at: Option<i64>,
+}
+
+impl Entry {
+    fn has_same_contents(&self, other: &Self) -> bool {
+        let has_same_expiry = match (self.expires_at, other.expires_at) {
+            (Some(ours), Some(theirs)) => ours.abs_diff(theirs) < EXPIRY_TOLERANCE_MS,
+            (ours, theirs) => ours == theirs,
+        };
+        self.value == other.value && has_same_expiry
+    }
 }
 
 /// The type and size of a key's value.
@@ -200,23 +213,74 @@ impl Store {
         Ok(keys.into_iter().zip(replies).filter_map(entry).collect())
     }
 
-    /// Writes each entry to the node of its slot.
-    pub fn write(&mut self, entries: &[Entry]) -> Result<()> {
-        let (option, base): (&[u8], _) =
-            if self.has_absolute_times { (b"PXAT", 0) } else { (b"PX", unix_millis()) };
-        let time = |entry: &Entry| entry.expires_at.map(|at| (at - base).max(1).to_string());
-        let times: Vec<_> = entries.iter().map(time).collect();
-        let mut commands: BTreeMap<usize, Vec<Vec<&[u8]>>> = BTreeMap::new();
-        for (Entry { key, value, .. }, time) in entries.iter().zip(&times) {
-            let mut command: Vec<&[u8]> = vec![b"SET", key, value];
-            command.extend(time.iter().flat_map(|time| [option, time.as_bytes()]));
-            let slot = usize::from(slot_of(key, RING_SIZE).0);
-            let node = self.slot_map.as_ref().map_or(0, |map| map.slots[slot]);
-            commands.entry(node).or_default().push(command);
+    /// Writes each entry to the node of its slot. Returns those that are not written because their keys exist.
+    pub fn write<'a>(&mut self, entries: &'a [Entry], overwrite: bool) -> Result<Vec<&'a Entry>> {
+        let mut unwritten = Vec::new();
+        for (node, entries) in self.by_node(entries) {
+            let (option, base): (&[u8], _) =
+                if self.has_absolute_times { (b"PXAT", 0) } else { (b"PX", unix_millis()) };
+            let time = |entry: &&Entry| entry.expires_at.map(|at| (at - base).max(1).to_string());
+            let times: Vec<_> = entries.iter().map(time).collect();
+
+            let mut commands = Vec::new();
+            for (Entry { key, value, .. }, time) in entries.iter().zip(&times) {
+                let mut command: Vec<&[u8]> = vec![b"SET", key, value];
+                command.extend(time.iter().flat_map(|time| [option, time.as_bytes()]));
+                if !overwrite {
+                    command.push(b"NX");
+                }
+                commands.push(command);
+            }
+
+            for (entry, reply) in entries.into_iter().zip(self.nodes[node].call(&commands)?) {
+                if matches!(reply, RespValue::Nothing) {
+                    unwritten.push(entry);
+                }
+            }
         }
-        commands
-            .into_iter()
-            .try_for_each(|(node, commands)| self.nodes[node].call(&commands).map(drop))
+        Ok(unwritten)
+    }
+
+    /// Returns the keys of those entries for which this side holds something else.
+    pub fn differing(&mut self, entries: &[&Entry]) -> Result<BTreeSet<Vec<u8>>> {
+        let mut differing = BTreeSet::new();
+        for (node, entries) in self.by_node(entries.iter().copied()) {
+            // Only a value of the same length is read, so that a batch stays within its size.
+            let keys = entries.iter().map(|entry| entry.key.clone()).collect();
+            let mut candidates = BTreeMap::new();
+            for (entry, (key, shape)) in entries.into_iter().zip(self.shapes(node, keys)?) {
+                match shape {
+                    Shape::Missing => {}
+                    Shape::String(length) if length == entry.value.len() => {
+                        candidates.insert(key, entry);
+                    }
+                    Shape::String(_) | Shape::Other(_) => {
+                        differing.insert(key);
+                    }
+                }
+            }
+
+            for held in self.read(node, candidates.keys().cloned().collect())? {
+                if !held.has_same_contents(candidates[&held.key]) {
+                    differing.insert(held.key);
+                }
+            }
+        }
+        Ok(differing)
+    }
+
+    /// Groups entries by the node of their slots.
+    fn by_node<'a>(
+        &self,
+        entries: impl IntoIterator<Item = &'a Entry>,
+    ) -> BTreeMap<usize, Vec<&'a Entry>> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for entry in entries {
+            let slot = usize::from(slot_of(&entry.key, RING_SIZE).0);
+            let node = self.slot_map.as_ref().map_or(0, |map| map.slots[slot]);
+            groups.entry(node).or_default().push(entry);
+        }
+        groups
     }
 
     /// Runs two commands on each key.
@@ -253,15 +317,19 @@ fn probe_key(pattern: &[u8]) -> Vec<u8> {
     key
 }
 
-/// Raises an Orrery node's level if its default may read a stale value, or leave a key on one replica.
+/// Raises an Orrery node's levels if their defaults may read a stale value, or leave a key on one replica.
 fn require_quorum(node: &mut Server, side: Side) -> Result<()> {
-    let (field, access) = match side {
-        Side::Source => ("default_read", "READ"),
-        Side::Target => ("default_write", "WRITE"),
+    let levels = [("default_read", "READ"), ("default_write", "WRITE")];
+    let used = match side {
+        Side::Source => &levels[..1],
+        Side::Target => &levels[..],
     };
-    if matches!(node.info.text(field).map(str::parse), Some(Ok(Level::One | Level::Session))) {
-        node.request(&[b"CONSISTENCY", access.as_bytes(), b"QUORUM"])
-            .context("cannot raise the node's default level to QUORUM")?;
+
+    for (field, access) in used {
+        if matches!(node.info.text(field).map(str::parse), Some(Ok(Level::One | Level::Session))) {
+            node.request(&[b"CONSISTENCY", access.as_bytes(), b"LINEARIZABLE"])
+                .context("cannot raise the node's default level to LINEARIZABLE")?;
+        }
     }
     Ok(())
 }

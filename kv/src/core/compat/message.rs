@@ -26,13 +26,16 @@ use crate::core::{
 /// | 21 | latency probes; split batches of conditional commands; acknowledged bytes; the largest record with each status; rings with sections; each process's zone, weight and memory limits |
 /// | 22 | bundles of register messages |
 /// | 23 | the hybrid time of a clock that has a lead |
-pub(crate) const NEWEST_PROTOCOL: u16 = 23;
+/// | 24 | version queries: the first phase of LINEARIZABLE writes, in batches |
+pub(crate) const NEWEST_PROTOCOL: u16 = 24;
 /// The version that added flow control, latency probes and split batches.
 pub(crate) const WITH_FLOW_CONTROL: u16 = 21;
 /// The version that added bundles of register messages.
 const WITH_BUNDLES: u16 = 22;
 /// The version that added the hybrid time.
 const WITH_HYBRID_TIME: u16 = 23;
+/// The version that added version queries to batches.
+const WITH_VERSION_QUERIES: u16 = 24;
 /// The bytes to reserve for a short tagged message.
 const TYPICAL_MESSAGE_BYTES: usize = 32;
 
@@ -128,6 +131,7 @@ impl Body {
             | Payload::Topology(_)
             | Payload::Swim(_) => 16,
             Payload::Register(_) | Payload::Script(_) | Payload::BatchAck(_) => 19,
+            Payload::Batch(batch) if batch.has_version_queries() => WITH_VERSION_QUERIES,
             // Protocol 19 has batches, but no fetches in them.
             Payload::Batch(_) => 20,
             Payload::Latency(_) => WITH_FLOW_CONTROL,
@@ -327,6 +331,19 @@ mod tests {
         let body = Body::tagged_with(MessageTag::BatchAck, &ack, [&bytes[..]]);
         let answers = Message { epoch: Epoch(1), body }.unbatched().unwrap();
         assert!(answers.iter().map(|it| it.body.op().unwrap().sequence).eq(7..=10));
+    }
+
+    #[test]
+    fn version_query_keeps_its_bytes_and_is_a_read_before_protocol_24() {
+        let mut item = Vec::new();
+        BatchItem { index: 3, key: b"r", request: ItemRequest::VersionQuery }.encode(&mut item);
+        assert_eq!(item, b"\x03\x01r\x04");
+
+        let header = BatchHeader { first: OpId { shard: 1, sequence: 7 }, shards: 4 };
+        let body = Body::tagged_with(MessageTag::Batch, &header, [&item[..]]);
+        let message = Message { epoch: Epoch(1), body };
+        let names = [23, 24].map(|version| message.clone().for_protocol(version)[0].body.name());
+        assert_eq!(names, ["read", "batch"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Batches: the reads or the writes of one coordinating shard for one replica, in one message with one acknowledgement.
+//! Batches: the reads, the version queries or the writes of one coordinating shard for one replica, in one message with one acknowledgement.
 //!
 //! A batch stands for the [`KeyRequest`]s with consecutive operation ids, and its acknowledgement for their answers. A
 //! replica that has anything to report about an item sends the ordinary answer instead. A peer of an earlier release gets
@@ -58,6 +58,9 @@ pub(crate) enum ItemRequest<'a> {
     ),
     /// A read from a coordinator that is not a replica. The acknowledgement carries the record. Needs peer protocol 20.
     Fetch,
+    /// The first phase of a LINEARIZABLE write. The acknowledgement has one timestamp for all such items. Needs peer
+    /// protocol 24.
+    VersionQuery,
 }
 
 /// A replica's response to an [`ItemRequest::Fetch`], which borrows its bytes.
@@ -117,7 +120,8 @@ pub(crate) struct BatchAck {
     /// One bit for each index.
     pub items: u64,
     pub is_write: bool,
-    /// The highest GC horizon among the keys for which neither side has a record.
+    /// A timestamp that the coordinator's clock must pass. For reads, it is the highest GC horizon among the keys for which
+    /// neither side has a record. For version queries, it is no lower than any version or GC horizon of the keys.
     pub horizon: Timestamp,
 }
 
@@ -174,7 +178,7 @@ impl<'a> BatchItem<'a> {
     #[inline]
     pub(crate) fn record(&self) -> Option<RecordRef<'a>> {
         let (version, deadline, value) = match self.request {
-            ItemRequest::Read(_) | ItemRequest::Fetch => return None,
+            ItemRequest::Read(_) | ItemRequest::Fetch | ItemRequest::VersionQuery => return None,
             ItemRequest::Delete(version) => (version, None, None),
             ItemRequest::Write(version, deadline, value) => (version, deadline, Some(value)),
         };
@@ -217,6 +221,13 @@ impl<'a> EncodedBatch<'a> {
     pub(crate) fn decode(self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'a>>)> {
         let (header, rest) = postcard::take_from_bytes(self.0).ok()?;
         Some((header, decode_items(rest).take_while(BatchItem::is_valid)))
+    }
+
+    /// Returns whether the items are version queries. Those of one batch are all of one kind.
+    #[doc(hidden)]
+    pub fn has_version_queries(self) -> bool {
+        let first = self.decode().and_then(|(_, mut items)| items.next());
+        first.is_some_and(|item| matches!(item.request, ItemRequest::VersionQuery))
     }
 
     /// Returns the requests that the batch stands for.

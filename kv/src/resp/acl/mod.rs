@@ -78,6 +78,11 @@ impl Users {
         is_missing
     }
 
+    /// Adds a default user that is turned off, unless there is one.
+    pub(crate) fn add_disabled_default(&mut self) {
+        self.0.entry(DEFAULT_USER.into()).or_insert_with(|| Arc::new(User::new(DEFAULT_USER)));
+    }
+
     pub(crate) fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
         self.0.get(std::str::from_utf8(name).ok()?)
     }
@@ -85,6 +90,11 @@ impl Users {
     /// Returns the user of connections that have not authenticated: the default user, if it needs no password.
     pub(crate) fn anonymous(&self) -> Option<&Arc<User>> {
         self.0.get(DEFAULT_USER).filter(|user| user.is_enabled() && !user.needs_password())
+    }
+
+    /// Returns whether anyone can log in as some user.
+    pub(crate) fn has_user_without_password(&self) -> bool {
+        self.0.values().any(|user| user.is_enabled() && !user.needs_password())
     }
 
     /// Returns the user if the password is right. The time taken does not depend on how much of it is.

@@ -268,7 +268,7 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     CommandDef::basic(CommandId::Time, "time", 1, "Get this node's current time")
         .redis("2.6.0", "server")
         .with_flags(&["loading", "stale", "fast"], &["@fast"], &["nondeterministic_output"]),
-    CommandDef::basic(CommandId::Dbsize, "dbsize", 1, "Get the number of keys on this node")
+    CommandDef::basic(CommandId::Dbsize, "dbsize", 1, "Get the number of keys")
         .redis("1.0.0", "server")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], ALL_SHARDS_SUM),
     CommandDef::basic(

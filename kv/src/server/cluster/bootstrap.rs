@@ -2,13 +2,16 @@
 //!
 //! A *probe* is a handshake that sends a cluster id to another node, which accepts it only if it has the same id.
 //!
+//! A founder forms the cluster once all others wait to form it too, or one of them has formed it. Otherwise a majority
+//! whose volumes are not mounted would serve an empty cluster while the others are down.
+//!
 //! Earlier releases keep the *round-robin* tokens of [`Ring::form`], and this one spreads them, which changes the cluster
 //! id. A process that finds its cluster running with round-robin tokens takes those too.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Result, anyhow, bail};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::{
@@ -26,14 +29,20 @@ use crate::{
             identity::{self, Identity},
             settings::{Settings, Start},
         },
-        net::{dial, framing::is_tls_rejection},
-        platform::{JoinSet, TcpStream, Tls, spreads_tokens},
+        net::{
+            dial,
+            framing::{HANDSHAKE_TIMEOUT, is_auth_rejection},
+            peer_auth::PeerAuth,
+        },
+        platform::{JoinSet, TcpStream, spreads_tokens},
     },
     wire::{Purpose, Refusal, Welcome},
 };
 
-/// A running member replies within this time. Bootstrap treats the others as absent.
+/// A running member of a previous cluster replies within this time.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The delay between the probes of founders that have not replied.
+const FOUNDER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Builds the first ring of a cluster, and finds this process in it by its peer address.
 ///
@@ -127,22 +136,22 @@ fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
     others.map(|(_, member)| member.address.clone()).collect()
 }
 
-/// Checks that bootstrapping would not create a second cluster, beside that of an initial member or the one that this
-/// process was in before. If an earlier release has formed the cluster of these settings, gives `identity` the first
-/// ring of that cluster.
+/// Waits for the other founders, and checks that bootstrapping would not create a second cluster, beside that of a founder
+/// or the one that this process was in before. If an earlier release has formed the cluster of these settings, gives
+/// `identity` the first ring of that cluster.
 ///
 /// # Errors
 ///
 /// Such a cluster is running.
 pub async fn check(
-    tls: &Arc<Tls>,
+    auth: &PeerAuth,
     settings: &Settings,
     identity: &mut Identity,
     before: &Recovered,
 ) -> Result<()> {
-    identity.ring = agreed_ring(tls, settings, identity).await?;
+    identity.ring = agreed_ring(auth, settings, identity).await?;
     match before.ring() {
-        Some(ring) => check_previous_cluster_gone(tls, ring, before.member()).await,
+        Some(ring) => check_previous_cluster_gone(auth, ring, before.member()).await,
         None => Ok(()),
     }
 }
@@ -157,41 +166,88 @@ struct Probe {
     reply: Option<Result<Welcome>>,
 }
 
-/// Sends the ring's cluster id to all of its members except `me`, concurrently.
-async fn probe_others(tls: &Arc<Tls>, ring: &Ring, me: Option<NodeId>) -> Result<JoinSet<Probe>> {
+/// Sends the ring's cluster id to these members, concurrently. Each has `limit` to reply.
+async fn probe(
+    auth: &PeerAuth,
+    ring: &Ring,
+    members: Vec<String>,
+    limit: Duration,
+) -> Result<JoinSet<Probe>> {
     let mut probes = JoinSet::new();
-    for (address, resolved) in resolve_all(others(ring, me)).await? {
-        let tls = tls.clone();
+    for (address, resolved) in resolve_all(members).await? {
+        let auth = auth.clone();
         let resolved = resolved.to_string();
         let cluster = ring.cluster();
         probes.spawn(async move {
-            let reply = transport::greet(&tls, &address, &resolved, Purpose::Form(cluster));
-            let reply = timeout(PROBE_TIMEOUT, reply).await.ok();
+            let reply = transport::greet(&auth, &address, &resolved, Purpose::Form(cluster));
+            let reply = timeout(limit, reply).await.ok();
             Probe { address, resolved, reply }
         });
     }
     Ok(probes)
 }
 
-/// Returns the first ring of the initial members that are running: this process's own, or the round-robin one.
+/// Returns the first ring, once all other founders wait to form it too, or some founder is running.
 ///
 /// # Errors
 ///
-/// One of them belongs to another cluster. The remaining members would bootstrap anyway, and clients would find two
-/// clusters. Or they have different rings, or one speaks no common protocol version.
+/// See [`running_ring`].
 async fn agreed_ring(
-    tls: &Arc<Tls>,
+    auth: &PeerAuth,
     settings: &Settings,
     Identity { ring, me, .. }: &Identity,
 ) -> Result<Arc<Ring>> {
-    let mut probes = probe_others(tls, ring, Some(*me)).await?;
+    let mut missing = others(ring, Some(*me));
+    let mut logged = Vec::new();
+    loop {
+        if let Some(running) = running_ring(auth, settings, ring, &mut missing).await? {
+            return Ok(running);
+        }
+        if missing.is_empty() {
+            return Ok(ring.clone());
+        }
+
+        if missing != logged {
+            let founders = missing.join(",");
+            info!(
+                founders,
+                "not serving yet; a first start waits for every node of --initial-cluster"
+            );
+            logged.clone_from(&missing);
+        }
+        fires!(FOUNDER_POLL_INTERVAL);
+        sleep(FOUNDER_POLL_INTERVAL).await;
+    }
+}
+
+/// Probes the `missing` founders, and removes those that wait to form `ring`. If any is running, returns its first ring:
+/// `ring`, or the round-robin one.
+///
+/// # Errors
+///
+/// One of them belongs to another cluster, and clients would find two. Or they have different rings, or one speaks no
+/// common protocol version, or has other credentials.
+async fn running_ring(
+    auth: &PeerAuth,
+    settings: &Settings,
+    ring: &Arc<Ring>,
+    missing: &mut Vec<String>,
+) -> Result<Option<Arc<Ring>>> {
+    // The cluster forms only if the founders reply, so each step gets as long as it does for a link: the connection, TLS or the
+    // proof, and the handshake.
+    let mut probes = probe(auth, ring, missing.clone(), 3 * HANDSHAKE_TIMEOUT).await?;
     let mut with_own_ring = None;
     let mut with_round_robin = None;
 
     while let Some(found) = probes.join_next().await {
         let Probe { address, reply, .. } = found?;
-        // A member that does not reply counts as absent.
-        let Some(Ok(reply)) = reply else { continue };
+        let reply = match reply {
+            Some(Ok(reply)) => reply,
+            Some(Err(error)) if is_auth_rejection(&error) => {
+                return Err(error.context(format!("cannot form a cluster with {address}")));
+            }
+            Some(Err(_)) | None => continue,
+        };
 
         match reply {
             Welcome::Accepted(_) => with_own_ring = Some(address),
@@ -210,11 +266,17 @@ async fn agreed_ring(
                 };
                 with_round_robin = Some((address, their_ring));
             }
-            Welcome::Refused(_) | Welcome::Member(_) | Welcome::Wait => {}
+            Welcome::Refused(refusal @ Refusal::Address(_)) => {
+                bail!("cannot form a cluster with {address}: {refusal}");
+            }
+            Welcome::Wait => missing.retain(|founder| *founder != address),
+            Welcome::Refused(_) | Welcome::Member(_) => {}
         }
     }
 
-    let Some((address, their_ring)) = with_round_robin else { return Ok(ring.clone()) };
+    let Some((address, their_ring)) = with_round_robin else {
+        return Ok(with_own_ring.map(|_| ring.clone()));
+    };
     if let Some(other) = with_own_ring {
         bail!(
             "{address} and {other} belong to different clusters, because an earlier release formed that of {address}, \
@@ -223,7 +285,7 @@ async fn agreed_ring(
         );
     }
     info!(cluster = %their_ring.cluster(), member = address, "an earlier release formed this cluster; using its tokens");
-    Ok(Arc::new(their_ring))
+    Ok(Some(Arc::new(their_ring)))
 }
 
 /// Returns the round-robin ring that the settings describe, if it has this cluster id.
@@ -240,11 +302,11 @@ fn round_robin_ring_with_id(settings: &Settings, cluster: ClusterId) -> Option<R
 ///
 /// One of them is running.
 async fn check_previous_cluster_gone(
-    tls: &Arc<Tls>,
+    auth: &PeerAuth,
     before: &Ring,
     me: Option<NodeId>,
 ) -> Result<()> {
-    let mut probes = probe_others(tls, before, me).await?;
+    let mut probes = probe(auth, before, others(before, me), PROBE_TIMEOUT).await?;
 
     while let Some(found) = probes.join_next().await {
         let Probe { address, resolved, reply } = found?;
@@ -261,12 +323,12 @@ async fn check_previous_cluster_gone(
         };
 
         match reply {
-            Ok(Welcome::Refused(refusal @ Refusal::Protocol(_))) => {
+            Ok(Welcome::Refused(refusal @ (Refusal::Protocol(_) | Refusal::Address(_)))) => {
                 bail!(
                     "{address} is already running, but its cluster id cannot be checked: {refusal}"
                 );
             }
-            Err(error) if is_tls_rejection(&error) => {
+            Err(error) if is_auth_rejection(&error) => {
                 bail!(
                     "{address} is already running, but its cluster id cannot be checked: {error}"
                 );

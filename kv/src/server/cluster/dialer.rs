@@ -40,8 +40,9 @@ use crate::{
         net::{
             dial,
             framing::{self, HANDSHAKE_TIMEOUT, read_frame},
+            peer_auth::PeerAuth,
         },
-        platform::{Stream, Tls},
+        platform::Stream,
         shared::status::Status,
         state::Server,
     },
@@ -216,7 +217,7 @@ pub async fn introduce(server: Arc<Server>, address: String) {
 
     let introduced = async {
         let mut stream =
-            dial::connect_peer(&server.process.security.tls(), &address, &address).await?;
+            dial::connect_peer(&server.process.security.peer_auth(), &address, &address).await?;
         exchange::<LinkReply>(&mut stream, &request, &mut BytesMut::new()).await
     };
     if let Err(error) = introduced.await {
@@ -256,10 +257,15 @@ struct Link {
 /// # Errors
 ///
 /// The process is unreachable, or its reply is missing or invalid.
-pub async fn greet(tls: &Tls, name: &str, address: &str, purpose: Purpose) -> Result<Welcome> {
+pub async fn greet(
+    auth: &PeerAuth,
+    name: &str,
+    address: &str,
+    purpose: Purpose,
+) -> Result<Welcome> {
     let mut request = Vec::new();
     wire::encode(&Greeting::new(purpose), &mut request);
-    let mut stream = dial::connect_peer(tls, name, address).await?;
+    let mut stream = dial::connect_peer(auth, name, address).await?;
     exchange(&mut stream, &request, &mut BytesMut::new()).await
 }
 
@@ -301,7 +307,8 @@ async fn send_hello(
     let mut input = BytesMut::new();
     handshake::encode_hello(version, links.hello(peer), links.lineage(), &mut request);
 
-    let mut stream = dial::connect_peer(&server.process.security.tls(), address, address).await?;
+    let mut stream =
+        dial::connect_peer(&server.process.security.peer_auth(), address, address).await?;
     let reply = exchange(&mut stream, &request, &mut input).await?;
     Ok(Answered { stream, input, reply })
 }

@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (24, 23), (u16::MAX, 23)] {
+        for (requested, offered) in [(15, 16), (25, 24), (u16::MAX, 24)] {
             let frame = greeting(requested, "a:1", &Lineage::first());
             assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
         }

@@ -17,9 +17,10 @@ use crate::{
         config::{fatal::FatalError, ring_settings::RingSettings},
         net::{
             dial,
-            framing::{HANDSHAKE_TIMEOUT, is_tls_rejection, read_frame, send},
+            framing::{HANDSHAKE_TIMEOUT, is_auth_rejection, read_frame, send},
+            peer_auth::PeerAuth,
         },
-        platform::{JoinSet, Tls},
+        platform::JoinSet,
         state::ProcessState,
     },
     wire::{self, Join, Refusal, Welcome},
@@ -30,8 +31,8 @@ use crate::{
 pub enum JoinError {
     /// A final rejection: every member would reply the same.
     Refused(anyhow::Error),
-    /// The process is not a node, belongs to another cluster or protocol version, or disagrees about TLS. It is not
-    /// contacted again.
+    /// The process is not a node, belongs to another cluster or protocol version, or disagrees about TLS or the
+    /// secret. It is not contacted again.
     Incompatible(anyhow::Error),
     /// A transient failure: retry with this member or another.
     Other(anyhow::Error),
@@ -40,7 +41,7 @@ pub enum JoinError {
 impl<E: Into<anyhow::Error>> From<E> for JoinError {
     fn from(error: E) -> Self {
         match error.into() {
-            error if is_tls_rejection(&error) => JoinError::Incompatible(error),
+            error if is_auth_rejection(&error) => JoinError::Incompatible(error),
             error => JoinError::Other(error),
         }
     }
@@ -111,15 +112,15 @@ pub async fn request_join(
     candidate: &Candidate,
     member: &str,
 ) -> Result<Option<Arc<Ring>>, JoinError> {
-    let tls = process.security.tls();
+    let auth = process.security.peer_auth();
     let mut reply =
-        exchange(&tls, candidate, handshake::newest(), process.expected, member).await?;
+        exchange(&auth, candidate, handshake::newest(), process.expected, member).await?;
 
     // A member of an earlier release refuses with the newest version that it speaks.
     if let Welcome::Refused(Refusal::Protocol(offered)) = reply
         && offered < handshake::newest()
     {
-        reply = exchange(&tls, candidate, offered, process.expected, member).await?;
+        reply = exchange(&auth, candidate, offered, process.expected, member).await?;
     }
 
     match reply {
@@ -138,13 +139,16 @@ pub async fn request_join(
 ///
 /// A member normally replies twice: with `Accepted` at once, and later with the outcome.
 async fn exchange(
-    tls: &Tls,
+    auth: &PeerAuth,
     Candidate { join, profile }: &Candidate,
     version: u16,
     expected: RingSettings,
     member: &str,
 ) -> Result<Welcome, JoinError> {
-    let mut stream = dial::connect_peer(tls, member, member).await?;
+    let mut stream = match dial::connect_peer(auth, member, member).await {
+        Err(error) if error.is::<wire::WireError>() => return Err(not_a_peer_port(member)),
+        connected => connected?,
+    };
     let mut out = Vec::new();
     handshake::encode_join(version, join.clone(), expected, profile, &mut out);
     send(&mut stream, &out).await?;

@@ -35,7 +35,7 @@ use crate::{
     server::{
         config::ring_settings::RingSettings,
         net::{
-            accept::{Acceptor, accept_peer},
+            accept::{AcceptedPeer, Acceptor, accept_peer},
             framing::{self, HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
@@ -81,10 +81,9 @@ pub async fn listen(server: Arc<Server>, listener: Arc<TcpListener>) {
         let joins = joins.clone();
         server.spawn(async move {
             let received = async {
-                let Some(io) = accept_peer(&receiver.process.security.tls(), stream).await? else {
-                    return Ok(());
-                };
-                receive(&receiver, io, permit, &joins).await
+                let auth = receiver.process.security.peer_auth();
+                let Some(peer) = accept_peer(&auth, stream).await? else { return Ok(()) };
+                receive(&receiver, peer, permit, &joins).await
             };
             if let Err(error) = received.await {
                 let cause = cause(&error);
@@ -143,14 +142,11 @@ struct LinkRequest {
 /// identified.
 async fn receive(
     server: &Server,
-    mut io: impl AsyncRead + AsyncWrite + Unpin,
+    peer: AcceptedPeer,
     permit: OwnedSemaphorePermit,
     joins: &Semaphore,
 ) -> Result<()> {
-    let mut buffer = BytesMut::new();
-    let next_frame = read_frame(&mut io, &mut buffer, wire::MAX_GREETING);
-    let received = timeout(HANDSHAKE_TIMEOUT, next_frame).await.context("handshake timed out")?;
-    let Some(request) = received? else { return Ok(()) };
+    let AcceptedPeer { stream: mut io, request, input: buffer } = peer;
 
     // Only a link keeps its connection after the reply.
     let link = match handshake::decode_greeting(&request) {

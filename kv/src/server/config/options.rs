@@ -29,6 +29,12 @@ pub struct Options {
     pub acl_file: Option<PathBuf>,
     /// A file with the password of the user `default`, on one line. The default is no password.
     pub password_file: Option<PathBuf>,
+    /// A file with the secret that peers without TLS prove to each other, on one line. The default is the password of the
+    /// user `default`, if that is not in the ACL file.
+    pub peer_secret_file: Option<PathBuf>,
+    /// Trust everyone who reaches the ports: listen beyond loopback without users, and admit peers that prove nothing. The
+    /// default is false.
+    pub trusted_network: bool,
     /// TLS for clients and peers. The default is none.
     pub tls: Option<TlsOptions>,
     /// The `host:port` at which to serve metrics, health checks and the status page over HTTP. The default is none.
@@ -49,7 +55,7 @@ pub struct Options {
     /// The capacity of this process, relative to the other members of its zone. It takes effect when the process forms or
     /// joins a cluster. The default, `None`, is 1, or the weight of the member that the process replaces.
     pub weight: Option<Weight>,
-    /// The settings that a cluster must have for this process to join it.
+    /// The settings that a cluster must have for this process to join it, or to restart in it.
     pub(crate) expected: RingSettings,
     /// The password of the user `default`, unless there is a file.
     pub(crate) password: Option<Password>,

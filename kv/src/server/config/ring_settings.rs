@@ -24,6 +24,16 @@ pub struct RingSettings {
 }
 
 impl RingSettings {
+    /// Also expects those of `limits` that are not the defaults, and so must have been chosen.
+    pub fn or_chosen(self, limits: Limits) -> Self {
+        let defaults = Limits::default();
+        Self {
+            replication: self.replication,
+            max_key: self.max_key.or((limits.key != defaults.key).then_some(limits.key)),
+            max_value: self.max_value.or((limits.value != defaults.value).then_some(limits.value)),
+        }
+    }
+
     /// Describes the first value that differs from the ring's. A lower limit does not, if the ring may have raised it.
     pub fn mismatch(&self, ring: &Ring) -> Option<String> {
         let limits = ring.limits();

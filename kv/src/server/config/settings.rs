@@ -52,9 +52,9 @@ pub struct Settings {
     pub most_client_memory: usize,
     /// The counter that INFO reports as `log_lines_dropped`. Default: one that stays at zero.
     pub lost_lines: DroppedLines,
-    /// The consistency level of reads, unless a connection sets its own. Default: [`Level::Quorum`].
+    /// The consistency level of reads, unless a connection sets its own. Default: [`Level::Linearizable`].
     pub default_read: Level,
-    /// The consistency level of writes, unless a connection sets its own. Default: [`Level::Quorum`].
+    /// The consistency level of writes, unless a connection sets its own. Default: [`Level::Linearizable`].
     pub default_write: Level,
     /// Whether HELLO and INFO report cluster mode, for clients that detect it that way. Default: false.
     pub cluster_clients: bool,
@@ -89,8 +89,8 @@ impl Settings {
             places: ConnectionLimits { clients: 10_000, operators: 16, greetings: 64 },
             most_client_memory: 256 * 1024 * 1024,
             lost_lines: DroppedLines::default(),
-            default_read: Level::Quorum,
-            default_write: Level::Quorum,
+            default_read: Level::default(),
+            default_write: Level::default(),
             cluster_clients: false,
             allow_flush: false,
             node: NodeConfig { seed: identity::secret_seed(), ..NodeConfig::default() },

@@ -347,11 +347,13 @@ impl<R: FnMut(SocketAddr, NodeId)> MemberRun<'_, R> {
         }
 
         let (reachable, members) = server.links.voter_counts(&membership.ring);
-        let majority = members / 2 + 1;
-        if reachable < majority {
+        // At a first start, any founder may know an earlier process under this id, whose data this one lacks.
+        let is_first_start = !self.is_restart && membership.ring.epoch() == FIRST_RING;
+        let needed = if is_first_start { members } else { members / 2 + 1 };
+        if reachable < needed {
             let advice = restarted_peers_advice(server);
             return self.log_wait_reason(format!(
-                "waiting for peers: {reachable} of {members} members are reachable, {majority} are needed{advice}"
+                "waiting for peers: {reachable} of {members} members are reachable, {needed} are needed{advice}"
             ));
         }
 

@@ -121,15 +121,15 @@ fn create(
         places: ConnectionLimits { clients: 1, operators: 1, greetings: 1 },
         lost_lines: DroppedLines::default(),
         most_client_memory: 64 * 1024 * 1024,
-        default_read: Level::Quorum,
-        default_write: Level::Quorum,
+        default_read: Level::default(),
+        default_write: Level::default(),
         cluster_clients: false,
         allow_flush: true,
         node: config,
         clock_offset_ms: 0,
     };
 
-    let options = Options::default();
+    let options = Options { trusted_network: true, ..Options::default() };
     let unbound = SocketAddr::from(([127, 0, 0, 1], 0));
     let security = Security::load(&options, &settings)?;
     let mut process = ProcessState::new(settings, &options, security, unbound, unbound);

@@ -4,14 +4,15 @@
 use std::{fs::File, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
 
 use anyhow::{Context as _, Result};
+use bytes::BytesMut;
 use rustix::io::Errno;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::{dial::set_peer_options, framing::HANDSHAKE_TIMEOUT};
+use super::{dial::set_peer_options, framing::HANDSHAKE_TIMEOUT, peer_auth::PeerAuth};
 use crate::{
     resp::codec::reply,
-    server::platform::{Stream, TcpListener, TcpStream, Tls},
+    server::platform::{Stream, TcpListener, TcpStream},
 };
 
 /// Delay after a failed accept.
@@ -78,15 +79,29 @@ impl Acceptor {
     }
 }
 
-/// Performs the TLS handshake of an incoming peer connection, if it has one. Returns `None` if the other side only checks
-/// that the port is open.
-pub async fn accept_peer(tls: &Tls, socket: TcpStream) -> Result<Option<Stream>> {
+/// An incoming connection of an authenticated peer.
+pub struct AcceptedPeer {
+    pub stream: Stream,
+    /// The frame with its handshake.
+    pub request: BytesMut,
+    /// Bytes that followed the handshake.
+    pub input: BytesMut,
+}
+
+/// Authenticates an incoming peer connection, and reads its handshake. Returns `None` if the other side only checks that
+/// the port is open.
+pub async fn accept_peer(auth: &PeerAuth, socket: TcpStream) -> Result<Option<AcceptedPeer>> {
     set_peer_options(&socket);
-    let handshake = timeout(HANDSHAKE_TIMEOUT, tls.accept_peer(socket)).await;
-    match handshake.context("handshake timed out")? {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-        accepted => Ok(Some(accepted?)),
-    }
+    let handshake = timeout(HANDSHAKE_TIMEOUT, auth.tls.accept_peer(socket)).await;
+    let mut stream = match handshake.context("handshake timed out")? {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+        accepted => accepted?,
+    };
+
+    let mut input = BytesMut::new();
+    let admitted = timeout(HANDSHAKE_TIMEOUT, auth.admit(&mut stream, &mut input)).await;
+    let request = admitted.context("handshake timed out")??;
+    Ok(request.map(|request| AcceptedPeer { stream, request, input }))
 }
 
 /// Opens a file only to reserve its descriptor.

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::framing::HANDSHAKE_TIMEOUT;
+use super::{framing::HANDSHAKE_TIMEOUT, peer_auth::PeerAuth};
 use crate::server::platform::{Stream, TcpStream, Tls, lookup_host, set_peer_keepalive};
 
 /// Time limit of a lookup. By default glibc tries three name servers twice, for 5 s each: a shorter limit would discard
@@ -81,14 +81,22 @@ pub async fn connect(address: &str) -> Result<TcpStream> {
     Err(last_error)
 }
 
-/// Connects to the peer that advertises `name`, with TLS if this node uses it. `address` is `name`, or an address that it
-/// resolves to.
+/// Connects to the peer that advertises `name`, and authenticates it. `address` is `name`, or an address that it resolves
+/// to.
 ///
 /// # Errors
 ///
-/// The peer is unreachable, or the TLS handshake fails.
+/// The peer is unreachable, or the two sides disagree about TLS or their secret.
+pub async fn connect_peer(auth: &PeerAuth, name: &str, address: &str) -> Result<Stream> {
+    let mut stream = open_stream(&auth.tls, name, address).await?;
+    let proof = timeout(HANDSHAKE_TIMEOUT, auth.prove(&mut stream)).await;
+    let is_usable = proof.context("the proof of the peer secret timed out")??;
+    if is_usable { Ok(stream) } else { open_stream(&auth.tls, name, address).await }
+}
+
+/// Connects to a peer, with TLS if this node uses it.
 #[allow(clippy::useless_conversion, reason = "a simulated stream is its socket")]
-pub async fn connect_peer(tls: &Tls, name: &str, address: &str) -> Result<Stream> {
+async fn open_stream(tls: &Tls, name: &str, address: &str) -> Result<Stream> {
     let socket = connect(address).await?;
     set_peer_options(&socket);
     let handshake = timeout(HANDSHAKE_TIMEOUT, tls.connect_peer(name, socket));

@@ -18,7 +18,7 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The free space that a buffer has before each read.
 const MIN_READ_BYTES: usize = 16 * 1024;
 
-/// Sends a frame from the side that accepted the connection.
+/// Sends a frame that holds one value.
 pub async fn write_frame(
     io: &mut (impl AsyncWrite + Unpin),
     value: &impl Serialize,
@@ -34,8 +34,8 @@ pub async fn send(io: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resul
     io.flush().await
 }
 
-/// Returns whether the other side and this node disagree about TLS or a certificate. Retrying does not help.
-pub fn is_tls_rejection(error: &anyhow::Error) -> bool {
+/// Returns whether the other side and this node disagree about TLS, a certificate or the peer secret. Retrying does not help.
+pub fn is_auth_rejection(error: &anyhow::Error) -> bool {
     let Some(error) = error.downcast_ref::<io::Error>() else { return false };
     // Such a disagreement is reported as `PermissionDenied`. The OS uses that kind too, but with an error
     // code.

@@ -3,3 +3,4 @@
 pub(super) mod accept;
 pub(super) mod dial;
 pub(super) mod framing;
+pub mod peer_auth;

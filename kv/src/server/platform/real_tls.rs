@@ -124,6 +124,11 @@ impl Tls {
         Ok(tls)
     }
 
+    /// Returns whether a connection uses TLS. Between peers, each has then checked the other's certificate.
+    pub fn protects(stream: &Stream) -> bool {
+        matches!(stream, Stream::Tls(..))
+    }
+
     /// An expired CA is not an error, because it may be unused.
     fn warn_of_expired_ca(&self) {
         let now = ASN1Time::now().timestamp();

@@ -16,6 +16,10 @@ impl Tls {
         bail!("a simulated server cannot use TLS")
     }
 
+    pub fn protects(_: &Stream) -> bool {
+        false
+    }
+
     pub fn fingerprint(_: &TlsOptions) -> u64 {
         0
     }

@@ -116,6 +116,12 @@ impl Session {
         let read_waits = |key: &Key| self.must_wait_for_key(key, Access::Read);
         let write_waits = |key: &Key| self.must_wait_for_key(key, Access::Write);
         match command {
+            // A conditional command takes more round trips than a plain write, which would overtake it on another key.
+            Command::Set(..) | Command::Mset(_) | Command::Del(_)
+                if self.pipeline.has_updates() =>
+            {
+                true
+            }
             // WATCH raises a weak read to QUORUM. If the read were parked, a later command could end the watch first.
             Command::Get(key) | Command::Look(key, _) | Command::Left(key, _)
                 if self.watch.is_some() && !self.read_level.is_majority() =>
@@ -222,10 +228,7 @@ impl Session {
             Command::Keys(pattern) => self.list_matching(pattern),
             Command::Flush if self.process.settings.allow_flush => self.list_all(ReplyKind::Flush),
             Command::Flush => self.refuse(&FLUSH_DISABLED),
-            Command::Dbsize => {
-                let live = self.server().map_or(0, |server| cluster::keys(&server));
-                self.reply_with(|out, _| reply::integer(out, live));
-            }
+            Command::Dbsize => self.count_keys(),
         }
     }
 

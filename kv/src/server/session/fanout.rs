@@ -24,8 +24,8 @@ use crate::{
         types::{Key, Slot, Value},
     },
     node::io::delivery::SessionRequest,
-    resp::{command::scan::Scan, glob::Pattern},
-    server::state::Server,
+    resp::{codec::reply, command::scan::Scan, glob::Pattern},
+    server::{admin::cluster, state::Server},
 };
 
 /// Maximum number of slots per SCAN while the number of keys per slot cannot be estimated.
@@ -149,7 +149,21 @@ impl Session {
         }
     }
 
-    /// Lists all keys of the cluster, for KEYS or FLUSHALL.
+    /// Runs DBSIZE. Cluster clients add up the counts of all nodes. For any other client, the slots are listed as for KEYS,
+    /// because one member of several may lack keys.
+    pub(crate) fn count_keys(&mut self) {
+        let server = self.server().expect("admission requires a serving node");
+        let ring = server.node.ring();
+        let is_alone = ring.members().keys().eq([&server.node.id()]);
+        if !is_alone && !server.settings.cluster_clients {
+            return self.list_all(ReplyKind::Count);
+        }
+
+        let count = cluster::keys(&server);
+        self.reply_with(|out, _| reply::integer(out, count));
+    }
+
+    /// Lists all keys of the cluster, for KEYS, DBSIZE or FLUSHALL.
     pub(crate) fn list_all(&mut self, kind: ReplyKind) {
         let count = usize::from(RING_SIZE);
         let first = self.pipeline.begin(kind, count);

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     core::{
-        quorum::Level,
         shard::{LocalOutcome, LocalRequest},
         types::{Key, Slot, Value},
     },
@@ -143,6 +142,7 @@ impl Session {
         }
 
         let command = match plain.value {
+            Some(_) if self.pipeline.has_updates() => return None,
             Some(value) => Command::Set(key, Value::new(value, limits).ok()?, None),
             None => Command::Get(key),
         };
@@ -197,11 +197,8 @@ impl Session {
         {
             let mut level = self.read_level;
             if let Some(value) = plain.value {
-                // If the key has just gained a replica, a LINEARIZABLE write must query it first, and a later write
-                // could overtake this one.
-                let may_be_overtaken = self.write_level == Level::Linearizable;
                 let may_be_rejected = value.len() > handle.limits.value || is_full;
-                if may_be_overtaken || may_be_rejected {
+                if may_be_rejected {
                     break;
                 }
                 level = self.write_level;
@@ -354,7 +351,7 @@ impl Session {
                 let sequence = self.pipeline.begin(ReplyKind::Written, 1);
                 self.pipeline.sent(sequence, &key, Access::Write);
             }
-            // No need to wait for the earlier commands: they are local, and the node runs them in order.
+            // No later command of its shard has run either. It is parked if it must wait for an earlier one of its key.
             Outcome::NotRun => {
                 let command = match request.value {
                     Some(value) => Command::Set(key, Value::trusted(value), None),
@@ -545,7 +542,9 @@ mod tests {
             let sent = std::mem::take(&mut session.output);
             assert!((1..MAX_OUTPUT + 2 * LARGE).contains(&sent.len()), "{}", sent.len());
             replies.extend(sent);
-            assert!(stop == Stop::Yield || replies.len() == expected.len(), "{stop:?}");
+            let has_work = session.pipeline.is_ready() || session.would_wait_forever(stop);
+            let goes_on = stop == Stop::Yield || has_work;
+            assert!(goes_on || replies.len() == expected.len(), "{stop:?}");
         }
         assert!(replies == expected);
     }

@@ -58,7 +58,7 @@ async fn half_closed_client_gets_in_flight_replies() {
     // In the second case, a command is still blocked by another when the input ends.
     for (sent, expected) in [
         ("GET a\r\nSELECT 0\r\n", vec!["-TIME", "+OK"]),
-        ("GET a\r\nSET a b\r\nSELECT 0\r\n", vec!["-TIME", "-CLOC", "+OK"]),
+        ("GET a\r\nSET a b\r\nSELECT 0\r\n", vec!["-TIME", "-UNAV", "+OK"]),
     ] {
         let (server, timers) = isolated_node();
         let mut client = connect(&server);
@@ -415,7 +415,7 @@ async fn blocked_write_is_dropped_when_client_disconnects() {
     let config = NodeConfig { max_clock_drift: Micros(0), ..NodeConfig::default() };
     let (server, timers) = socketless::first_of(3, 3, config).unwrap();
     let mut client = connect(&server);
-    client.write_all(b"SET a 1\r\nSET a 2\r\n").await.unwrap();
+    client.write_all(b"CONSISTENCY WRITE quorum\r\nSET a 1\r\nSET a 2\r\n").await.unwrap();
     yield_times(10).await;
 
     drop(client);
@@ -816,7 +816,7 @@ fn consistency_waits_for_earlier_commands() {
     replies(&mut session, "UNLINK a\r\nCONSISTENCY READ session WRITE one\r\n");
     // The UNLINK has yet to write its tombstone, and must use the level that applied when it started.
     let levels = (session.read_level, session.write_level);
-    assert_eq!(levels, (Level::Quorum, Level::Quorum));
+    assert_eq!(levels, (Level::Linearizable, Level::Linearizable));
 }
 
 #[test]

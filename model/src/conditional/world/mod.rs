@@ -17,6 +17,7 @@ use std::{
 use kv::{
     core::{
         env::{Entry, ShardTimer},
+        quorum::Level,
         record::Record,
         ring::{NodeSet, Ring},
         time::{Micros, Timestamp},
@@ -97,6 +98,8 @@ pub struct ConditionalModel {
     pub(super) proposers: Vec<u32>,
     /// Whether shards send their requests in batches.
     pub(super) batches: bool,
+    /// The level of plain requests.
+    pub(super) level: Level,
     /// The initial record, and the nodes that hold it.
     pub(super) initial: Option<(Record, Vec<u32>)>,
     pub(super) plans: Vec<Plan>,
@@ -395,6 +398,7 @@ impl ConditionalModel {
             uptime: Micros(0),
             proposes: self.proposers.contains(&id),
             batches: self.batches,
+            level: self.level,
             journal: if will_restart { Some(records.clone()) } else { None },
             ops: BTreeMap::new(),
             horizon: Timestamp(0),

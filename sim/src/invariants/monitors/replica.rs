@@ -5,8 +5,10 @@
 //! at which it arrived, and its answer must match a state between that position and the last durable one.
 
 use kv::core::{
+    compat::Payload,
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer},
     record::{Record, Version},
+    time::Timestamp,
     types::{Epoch, Key, NodeId, OpId},
 };
 use rustc_hash::FxHashMap;
@@ -29,6 +31,8 @@ struct Received {
     request: KeyRequest,
     /// The length of the journal when it arrived.
     at: u64,
+    /// Whether it is a read that came as a version query, to which a batch responds with only a timestamp.
+    is_version_query: bool,
 }
 
 /// The requests that an incarnation has received.
@@ -41,12 +45,15 @@ pub(super) struct Replica {
 impl Replica {
     /// Records the reads and writes in a message, which may be a batch.
     pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) {
+        let is_version_query =
+            matches!(message.body.payload(), Payload::Batch(batch) if batch.has_version_queries());
         let items = message.unbatched();
         for item in items.as_deref().unwrap_or(std::slice::from_ref(message)) {
             if let Body::KeyRequest(request) = &item.body {
                 let operation =
                     Operation { coordinator: from, epoch: item.epoch, op: request.op() };
-                let received = Received { request: request.clone(), at: cx.own.appended };
+                let received =
+                    Received { request: request.clone(), at: cx.own.appended, is_version_query };
                 self.requests.entry(operation).or_default().push(received);
             }
         }
@@ -90,13 +97,17 @@ impl Replica {
             "sent {body} at {epoch}, which {to} did not request at that epoch"
         );
 
-        // In a batch, an answer without a record may only mean that the replica agrees with the coordinator.
-        let is_agreement = is_batch && matches!(answer, KeyAnswer::Found { record: None, .. });
-        let is_justified = requests
-            .iter()
-            .any(|Received { request, at }| justifies_answer(cx, request, *at, answer));
+        let is_justified =
+            requests.iter().any(|Received { request, at, is_version_query }| match answer {
+                KeyAnswer::Found { record: None, horizon, .. } if is_batch && *is_version_query => {
+                    covers_versions(cx, request.key(), *at, *horizon)
+                }
+                // In a batch, an answer without a record may only mean that the replica agrees with the coordinator.
+                KeyAnswer::Found { record: None, .. } if is_batch => true,
+                _ => justifies_answer(cx, request, *at, answer),
+            });
         require!(
-            is_agreement || is_justified,
+            is_justified,
             "false answer",
             "sent {body} to {to}, which no durable state since the request justifies"
         );
@@ -114,6 +125,14 @@ fn check_hints_stored(cx: Context<'_>, versions: &[(Key, Version)]) -> Checked {
         );
     }
     Ok(())
+}
+
+/// Returns whether a timestamp covers a key's version in some durable state since the position `at`, and its GC horizon.
+fn covers_versions(cx: Context<'_>, key: &Key, at: u64, reported: Timestamp) -> bool {
+    let own = cx.own;
+    let mut states = own.versions.durable_since(key, at, own.durable);
+    states.any(|held| held.is_none_or(|held| held.timestamp <= reported))
+        && *own.horizons.at(&cx.slot_of(key), at) <= reported
 }
 
 /// Returns whether an answer is right for some durable state since its request, which arrived at the position `at`.

@@ -213,8 +213,10 @@ const ACKNOWLEDGING_PROTOCOL: u8 = 21;
 const BUNDLE_PROTOCOL: u8 = 22;
 /// The first protocol with the hybrid time.
 const HYBRID_TIME_PROTOCOL: u8 = 23;
+/// The first protocol whose batches may hold version queries.
+const VERSION_QUERY_PROTOCOL: u8 = 24;
 /// The protocol of the current release, which reads every message.
-const NEWEST_PROTOCOL: u8 = 23;
+const NEWEST_PROTOCOL: u8 = 24;
 
 /// The first byte of a handshake's purpose, for a link.
 const LINK: u8 = 0;
@@ -340,6 +342,7 @@ fn min_protocol(body: &Body) -> u8 {
             OLDEST_PROTOCOL
         }
         Payload::Register(_) | Payload::Script(_) | Payload::BatchAck(_) => CONDITIONAL_PROTOCOL,
+        Payload::Batch(batch) if batch.has_version_queries() => VERSION_QUERY_PROTOCOL,
         Payload::Batch(_) if decodes_as_old_batch(body) => CONDITIONAL_PROTOCOL,
         Payload::Batch(_) => FETCH_PROTOCOL,
         Payload::RegisterBundle(_) => BUNDLE_PROTOCOL,

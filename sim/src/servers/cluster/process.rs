@@ -127,7 +127,9 @@ impl ProcessRun {
 
         // The runtime drops the previous process's tasks, and so closes its files, a moment after it exits.
         sleep(Duration::from_millis(1)).await;
-        let ended = serve_with(self.settings.clone(), self.options.clone(), stopped, ready).await;
+        let mut options = self.options.clone();
+        options.trusted_network = true;
+        let ended = serve_with(self.settings.clone(), options, stopped, ready).await;
 
         self.check_exit(ended);
         end_process();

@@ -1,4 +1,5 @@
-//! A member restarts with users, and with capacity for only a few clients.
+//! A member restarts with users, and with capacity for only a few clients. Afterwards, [strangers ask to
+//! join](super::peer_secret).
 //!
 //! Invariants:
 //!
@@ -186,7 +187,8 @@ impl Client {
 
 impl Run<'_> {
     pub(super) async fn restrict_access(&self, node: u32) -> Result<(), Violation> {
-        let mut settings = self.cluster.take(node);
+        let original = self.cluster.take(node);
+        let mut settings = original.clone();
         let mut options = Options::default();
         let file = settings.data.as_ref().expect("the drill needs a disk").with_extension("acl");
         fs::write(&file, USERS).expect("the temporary directory is writable");
@@ -196,14 +198,19 @@ impl Run<'_> {
         options.acl_file = Some(file.clone());
         let operators = settings.places.operators;
 
-        let _process = DrillProcess::start(&self.network, node, settings, options);
+        let process = DrillProcess::start(&self.network, node, settings, options);
         self.recorder.narrate("fault", format!("n{node} restarts with --acl-file"));
         expect(async || check_admin_served(node).await).await?;
 
         self.check_pipelines(node).await?;
         check_reload(node, &file).await?;
         check_throttle(node).await?;
-        check_idle_connections(node, MAX_CLIENTS + operators).await
+        check_idle_connections(node, MAX_CLIENTS + operators).await?;
+
+        drop(process);
+        let settings_of = |id| if id == node { original.clone() } else { self.cluster.take(id) };
+        let all: Vec<_> = (1..=self.scenario.cluster.nodes).map(settings_of).collect();
+        self.admit_only_peers(&all).await
     }
 
     /// Sends random pipelines that switch users, and checks what each user is denied and shown.

@@ -1,5 +1,5 @@
 //! One client runs optimistic transactions on a key that three others keep incrementing. Before that, slow scripts queue
-//! for the key.
+//! for the key, and [plain and conditional commands race](super::default_levels) on others.
 //!
 //! Invariant: each transaction commits within a few attempts, and no increment times out behind it. Every script gets its
 //! turn.
@@ -10,7 +10,10 @@
 use std::time::Duration;
 
 use harness::Violation;
-use kv::{core::time::Micros, server::Options};
+use kv::{
+    core::time::Micros,
+    server::{Options, Settings},
+};
 
 use super::{process::DrillProcess, violated};
 use crate::servers::{
@@ -29,12 +32,15 @@ const SLOW_SCRIPT: &str = "SLEEP 4100\nINCR KEY";
 impl Run<'_> {
     pub(super) async fn contend(&self, node: u32) -> Result<(), Violation> {
         let nodes = self.scenario.cluster.nodes;
+        let defaults = Settings::new("", "");
         let restart = |id| {
             let mut settings = self.cluster.take(id);
             // A turn lasts at most a quarter of the timeout, which must cover an attempt.
             settings.node.request_timeout = Micros::from_millis(8_000);
             settings.node.gc_grace = Micros(0);
             settings.node.max_in_flight = 64;
+            settings.default_read = defaults.default_read;
+            settings.default_write = defaults.default_write;
             DrillProcess::start(&self.network, id, settings, Options::default())
         };
         let _processes: Vec<_> = (1..=nodes).map(restart).collect();
@@ -43,6 +49,8 @@ impl Run<'_> {
         for id in 1..=nodes {
             self.write(id, &["SET", KEY, "0"]).await?;
         }
+
+        self.race_at_default_levels().await?;
 
         // The first runs alone, and the others form a group meanwhile.
         let script = || self.run_slow_script(node);
@@ -60,7 +68,7 @@ impl Run<'_> {
         }
     }
 
-    async fn require_connection(&self, node: u32) -> Result<Connection, Violation> {
+    pub(super) async fn require_connection(&self, node: u32) -> Result<Connection, Violation> {
         let connection = self.connect(node, CLIENT_TIMEOUT).await;
         connection.ok_or_else(|| violated(format!("n{node} takes no connection")))
     }

@@ -20,8 +20,15 @@ pub struct DrillProcess {
 }
 
 impl DrillProcess {
-    /// Starts a server on the machine of `node`.
-    pub fn start(network: &Arc<Network>, node: u32, settings: Settings, options: Options) -> Self {
+    /// Starts a server on the machine of `node`. It trusts the network, unless it has a password.
+    pub fn start(
+        network: &Arc<Network>,
+        node: u32,
+        settings: Settings,
+        mut options: Options,
+    ) -> Self {
+        options.trusted_network = options.password_file.is_none();
+
         let handle = network.start(machine(node));
         let exit = Arc::<OnceLock<bool>>::default();
         let report = exit.clone();

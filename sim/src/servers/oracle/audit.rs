@@ -74,6 +74,12 @@ impl Oracle {
         if may_list_all && self.random.random_bool(0.15) {
             let suffix = pick(&["", "1"], &mut self.random);
             self.retry(Step::new(&["KEYS", &format!("*{suffix}")], Expect::Keys(suffix))).await?;
+            if suffix.is_empty()
+                && !self.setup.tuning.server.cluster_clients
+                && self.cluster.nodes().len() > 1
+            {
+                self.retry(Step::new(&["DBSIZE"], Expect::KeyCount)).await?;
+            }
         }
         if may_list_all && self.setup.tuning.server.allow_flush && self.random.random_bool(0.5) {
             self.retry(Step::new(&["FLUSHALL"], Expect::Flush)).await?;

@@ -1,4 +1,4 @@
-//! The audit of backups: the records that the nodes list must agree with each other, with DBSIZE, and with the oracle's map.
+//! The audit of backups: the records that the nodes list must agree with each other, with their key counts, and with the oracle's map.
 //!
 //! The *map* (`self.model`) has the states that each of the oracle's keys may be in. A *problem* is a mismatch that
 //! may pass as the replicas converge, so it becomes a violation only if every attempt has one.
@@ -60,6 +60,12 @@ struct Page {
     is_last: bool,
 }
 
+/// Returns the number of keys in the keyspace section of INFO, which has no line for an empty database.
+fn key_count(info: &str) -> usize {
+    let fields = info.split_once("db0:keys=").and_then(|(_, rest)| rest.split(',').next());
+    fields.and_then(|count| count.parse().ok()).unwrap_or(0)
+}
+
 impl Oracle {
     /// Backs up all nodes, until the replicas agree with each other. The newest records must be those of the map.
     pub(super) async fn back_up(&mut self) -> Result<(), Violation> {
@@ -77,7 +83,7 @@ impl Oracle {
         Err(Violation::new("P1", format!("wrong backup: {problem}")))
     }
 
-    /// Lists the records of all nodes, and compares them with DBSIZE.
+    /// Lists the records of all nodes, and compares them with the counts in INFO.
     async fn list_copies(&mut self, nodes: &[u32]) -> Result<Listing, Violation> {
         let mut copies = Copies::new();
         let mut total = 0;
@@ -87,18 +93,19 @@ impl Oracle {
             let Some(records) = self.list_records(*node).await? else {
                 return Ok(Listing::Failed(format!("n{node} does not list its records")));
             };
-            let size = self.exchange(&[Step::new(&["DBSIZE"], Expect::Success)]).await?;
-            let Some(Reply::Integer(size)) = size else {
-                return Ok(Listing::Failed(format!("n{node} replies {size:?} to DBSIZE")));
+            let info = self.exchange(&[Step::new(&["INFO", "keyspace"], Expect::Success)]).await?;
+            let Some(Reply::Bulk(info)) = info else {
+                return Ok(Listing::Failed(format!("n{node} replies {info:?} to INFO")));
             };
+            let size = key_count(&info);
 
             let bounds = live_count(records.values());
-            if !is_partitioned && !bounds.contains(&(size as usize)) {
-                let problem = format!("n{node} lists {bounds:?} values, but DBSIZE is {size}");
+            if !is_partitioned && !bounds.contains(&size) {
+                let problem = format!("n{node} lists {bounds:?} values, but counts {size}");
                 return Ok(Listing::Failed(problem));
             }
 
-            total += size as usize;
+            total += size;
             for (key, record) in records {
                 copies.entry(key).or_default().push(record);
             }
@@ -109,7 +116,7 @@ impl Oracle {
         let bounds = live_count(newest_records);
         if is_partitioned && !bounds.contains(&total) {
             let problem =
-                format!("the nodes list {bounds:?} values, but DBSIZE adds up to {total}");
+                format!("the nodes list {bounds:?} values, but their counts add up to {total}");
             return Ok(Listing::Failed(problem));
         }
         Ok(Listing::Complete(copies))

@@ -285,6 +285,11 @@ impl Oracle {
                 return self.count_problem(keys, *count, now);
             }
 
+            (Expect::KeyCount, Reply::Integer(count)) => {
+                let known: Vec<_> = self.model.keys().cloned().collect();
+                !self.session.write.is_majority() || count >= self.model.count(&known, now).start()
+            }
+
             (Expect::Write(..) | Expect::Restore(..) | Expect::RestoreOld(..), _) => is_ok,
             (Expect::Flush | Expect::Quit, _) => is_ok,
             (Expect::Scan(..) | Expect::Keys(_) | Expect::KeysInSlot(..), _) => {

@@ -201,7 +201,7 @@ impl Oracle {
             Id::CommandDocs | Id::CommandInfo => with(&["set"], Expect::Success),
             Id::SlowAbout(_) if spec.arity == 3 => with(&["command"], Expect::Success),
             Id::Command | Id::CommandList | Id::SlowAbout(_) => with(&[], Expect::Success),
-            Id::Dbsize | Id::RandomKey => with(&[], Expect::Success),
+            Id::RandomKey => with(&[], Expect::Success),
             Id::Wait => with(&["1", "0"], Expect::Success),
             Id::RecordsList => with(&["0", "99", "5"], Expect::Success),
             Id::Accepted | Id::Unwatch => with(&[], ok),
@@ -214,7 +214,7 @@ impl Oracle {
 
             // These visit every slot, so only the final audit runs them.
             Id::Flush if !self.setup.tuning.server.allow_flush => with(&[], refused),
-            Id::Keys | Id::Flush => with(&["*", "*"], refused),
+            Id::Keys | Id::Dbsize | Id::Flush => with(&["*", "*"], refused),
 
             // These need an open block or a subcommand.
             Id::Exec | Id::Discard | Id::Object | Id::Memory | Id::Slowlog => with(&[], refused),

@@ -61,6 +61,8 @@ pub enum Expect {
     Scan(u64, &'static str),
     /// All keys with this suffix.
     Keys(&'static str),
+    /// The number of keys in the cluster, of which the map has only some.
+    KeyCount,
     /// Up to this many of the node's own keys in a slot.
     KeysInSlot(u16, usize),
     /// A delete of all keys.

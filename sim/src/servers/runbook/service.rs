@@ -232,9 +232,10 @@ impl Session<'_, '_> {
             vec!["CONSISTENCY READ QUORUM".to_string(), "CONSISTENCY WRITE QUORUM".into()];
         for number in 0..10 {
             commands.extend([format!("SET s{number} 1"), format!("GET g{number}")]);
-            if self.load.has_conditional_writes {
-                commands.push(format!("INCR i{}-{number}", self.rounds));
-            }
+        }
+        // A write would wait for the increments before it, but all requests are to be in flight at the failure.
+        if self.load.has_conditional_writes {
+            commands.extend((0..10).map(|number| format!("INCR i{}-{number}", self.rounds)));
         }
         self.count(RunbookEvent::Failover);
         Guarantee::Availability.count_checks(commands.len());

@@ -12,7 +12,7 @@ fn stopped_member_is_shown_as_slow_until_it_recovers() {
             session.ask("INCR k");
             let peers = session.ask("INFO peers");
             let line = peers.lines().find(|line| line.starts_with("peer_n3:"))?;
-            is_like(line, &format!("…,protocol=23,slow={flag}…")).then_some(())
+            is_like(line, &format!("…,protocol=24,slow={flag}…")).then_some(())
         });
     };
     await_flag(0);

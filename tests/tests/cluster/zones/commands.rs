@@ -1,5 +1,8 @@
 //! `--zone`, `--weight`, `orrery rebalance` and `orrery limits`.
 
+use std::{io::Write as _, net::TcpListener};
+
+use kv::wire::{self, Welcome};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tests::{
@@ -303,7 +306,23 @@ fn initial_zones_apply_although_every_member_restarted_before_the_last_one_came(
         cluster.process_of(1..4, node)
     };
 
+    // The third founder lets the others form the cluster, and is gone before it has reported its zone.
+    let third = TcpListener::bind(cluster.peer_address(3)).unwrap();
+    third.set_nonblocking(true).unwrap();
+    let mut wait = Vec::new();
+    wire::encode(&Welcome::Wait, &mut wait);
     cluster.nodes = vec![launch(&mut cluster, 1), launch(&mut cluster, 2)];
+    let mut probes = Vec::new();
+    eventually("a first ring", || {
+        while let Ok((mut probe, _)) = third.accept() {
+            // A probe that has timed out is repeated.
+            let _ = probe.write_all(&wait);
+            probes.push(probe);
+        }
+        ring(1, &cluster)
+    });
+    drop((third, probes));
+
     for node in [1, 2] {
         eventually("a second ring", || ring(node, &cluster).filter(|ring| ring["epoch"] != 1));
     }

@@ -58,7 +58,8 @@ fn packaged_configuration_is_valid_with_its_examples_enabled() {
 
     let dir = tempfile::tempdir().unwrap();
     super::api_server::create_certificates(dir.path());
-    fs::write(dir.path().join("users.acl"), "user default off\n").unwrap();
+    fs::write(dir.path().join("users.acl"), "user app on >secret\n").unwrap();
+    fs::write(dir.path().join("password"), "secret\n").unwrap();
     let text = fs::read_to_string(deploy("debian/orrery.toml")).unwrap();
     let is_example = |rest: &&str| rest.starts_with(char::is_alphabetic);
     let lines = text.lines().map(|line| line.strip_prefix('#').filter(is_example).unwrap_or(line));

@@ -43,6 +43,22 @@ fn flags_variables_and_files_replace_the_container_defaults() {
 }
 
 #[test]
+fn container_gets_a_lasting_password_unless_something_else_decides_access() {
+    let dir = tempfile::tempdir().unwrap();
+    link_binary(dir.path());
+    let check = |flags: &[&str]| {
+        let mut command = script("docker/entrypoint.sh", dir.path());
+        run(command.current_dir(&dir).args(["config", "check"]).args(flags));
+        fs::read_to_string(dir.path().join("password")).ok()
+    };
+
+    assert_eq!(check(&["--trusted-network"]), None);
+    let password = check(&[]).unwrap();
+    assert_eq!(password.len(), 64);
+    assert_eq!(check(&[]).unwrap(), password);
+}
+
+#[test]
 fn leading_flag_selects_serve_and_other_commands_pass_through() {
     assert!(entrypoint(&[], &["--in-memory", "--help"]).contains("orrery serve [OPTIONS]"));
     assert!(entrypoint(&[], &["ring", "--help"]).contains("orrery ring [OPTIONS]"));
@@ -60,7 +76,7 @@ fn zone_comes_from_the_label_of_the_machine_or_the_pod_does_not_start() {
     let start = |machine: &str, zone: &str| {
         let mut command = script("docker/entrypoint.sh", dir.path());
         api.configure(command.env("ZONE_OF_NODE", machine).env("ORRERY_ZONE", zone));
-        let output = command.args(["config", "check"]).output().unwrap();
+        let output = command.current_dir(&dir).args(["config", "check"]).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.success(), text)
     };

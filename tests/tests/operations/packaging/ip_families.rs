@@ -35,6 +35,7 @@ fn pods_serve_peers_clients_and_probes_in_either_ip_family() {
                 format!("--advertise-client={host}:{client}"),
                 format!("--advertise-peer={host}:{peer}"),
                 format!("--initial-cluster={founders}"),
+                "--trusted-network".into(),
             ];
             Process::start("pod", &args)
         });

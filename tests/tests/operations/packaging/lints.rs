@@ -25,7 +25,8 @@ fn shell_scripts_pass_shellcheck() {
         "../sim/programs/examples/shell/audit.sh",
         "../sim/programs/examples/shell/save.sh",
         "../sim/programs/src/exec/runner/hook.sh",
-        "../sim/programs/src/exec/runner/nextest.bash",
+        "../sim/programs/src/exec/runner/junit/build.sh",
+        "../sim/programs/src/exec/runner/driver.bash",
         "../tests/tests/servers/clusters/mini-redis.sh",
         "../tests/verify/only-package.sh",
     ]

@@ -113,6 +113,11 @@ impl StatefulSet {
             let value = variables.iter().fold(value.to_string(), expand);
             variables.insert(name.into(), self.localize(pod, &value));
         }
+        // The overlay deletes the variable that the base takes from its Secret.
+        let mentions = self.manifest.matches("- name: ORRERY_PASSWORD\n").count();
+        if mentions > self.manifest.matches("$patch: delete").count() * 2 {
+            variables.insert("ORRERY_PASSWORD".into(), "secret".into());
+        }
         for port in ["CLIENT", "PEER"] {
             let advertised = variables[&format!("ORRERY_ADVERTISE_{port}")].clone();
             variables.insert(format!("ORRERY_{port}"), advertised);
@@ -210,6 +215,7 @@ impl StatefulSet {
         let mut command = Command::new(binary());
         command.args(args).arg(format!("--connect=127.0.0.1:{}", self.first_port + pod));
         command.args(self.hook_flags(pod)).stdin(Stdio::null());
+        command.envs(self.variables(pod).into_iter().filter(|(name, _)| name == "ORRERY_PASSWORD"));
         command
     }
 

@@ -142,7 +142,7 @@ fn export_needs_a_user_who_sees_all_keys_at_quorum() {
     let mut acl = tempfile::NamedTempFile::new().unwrap();
     writeln!(
         acl,
-        "user app on nopass ~app:* +@all -time\nuser weak on nopass ~* +@all -consistency"
+        "user default on nopass ~* +@all\nuser app on nopass ~app:* +@all -time\nuser weak on nopass ~* +@all -consistency"
     )
     .unwrap();
     let cluster =
@@ -157,5 +157,5 @@ fn export_needs_a_user_who_sees_all_keys_at_quorum() {
     for pattern in ["app:*", "app:[0-9]", r"app\:?"] {
         assert_copies(export("app", pattern), 1);
     }
-    assert_fails(export("weak", "*"), "QUORUM");
+    assert_fails(export("weak", "*"), "LINEARIZABLE");
 }

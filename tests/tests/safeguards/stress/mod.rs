@@ -67,7 +67,7 @@ fn stress(mode: &str, signal: Option<Signal>, duration: Duration) {
     let users = tempfile::NamedTempFile::new().unwrap();
     fs::write(&users, "user default on nopass ~* +@all\nuser app on >secret ~* +@all\n").unwrap();
     let flags = format!(
-        "{mode} --workers 8 --http 127.0.0.1:0 --evict-after 0 --max-clock-drift 10s {} --acl-file",
+        "{mode} --workers 8 --http 127.0.0.1:0 --evict-after 0 --max-clock-drift 10s {} --trusted-network --acl-file",
         limits::flags()
     );
     let args: Vec<&str> = flags.split(' ').chain(users.path().to_str()).collect();

@@ -54,8 +54,11 @@ pub fn find(
                 && version < record.version
                 && !(is_gone && record.is_gone(now))
             {
-                let outcome =
-                    if is_gone { Outcome::SupersededByDelete } else { Outcome::SupersededByValue };
+                let outcome = match (is_gone, record.is_gone(now)) {
+                    (true, _) => Outcome::SupersededByDelete,
+                    (false, true) => Outcome::Recreated,
+                    (false, false) => Outcome::SupersededByValue,
+                };
                 conflicts.insert(key, outcome);
             }
         }

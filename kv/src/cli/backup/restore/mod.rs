@@ -66,13 +66,16 @@ pub struct RestoreArgs {
     /// Like --undelete, but also replace newer values with those of the backup. Never deletes a key.
     #[arg(long)]
     overwrite: bool,
-    /// The side that wins if a conditional write, such as INCR, may be newer than the backup despite its lower version
-    /// [default: restore nothing]
+    /// The side that wins if versions cannot tell which is newer, because of a conditional write such as INCR. With
+    /// `cluster`, the exit code is 0 although keys keep newer values or stay deleted [default: neither]
     #[arg(long, value_name = "SIDE", value_enum, conflicts_with = "overwrite")]
     prefer: Option<Side>,
     /// Consistency level at which each record is written and read back.
-    #[arg(long, default_value_t = Level::Quorum)]
+    #[arg(long, default_value_t)]
     level: Level,
+    /// Name every key that is not restored on standard error. By default only the first few are named.
+    #[arg(long)]
+    verbose: bool,
     #[command(flatten)]
     node: NodeArgs,
 }
@@ -91,12 +94,13 @@ struct RingLimits {
     max_value: usize,
 }
 
-/// Restores a backup.
+/// Restores a backup. Returns whether every value is restored, or is left out as the flags ask.
 pub fn run(args: &RestoreArgs) -> Result<bool> {
     let parts = BackupDir::open(&args.dir)?;
     let RestoreArgs { anew: as_new_writes, undelete, overwrite, .. } = *args;
-    let policy = Policy { as_new_writes, undelete, overwrite, has_waited: false };
-    let mut restore = Restore { args, policy, connection: None, report: Report::default() };
+    let prefers_backup = args.prefer == Some(Side::Backup);
+    let policy = Policy { as_new_writes, undelete, overwrite, prefers_backup, has_waited: false };
+    let mut restore = Restore { args, policy, connection: None, report: Report::new(args.verbose) };
     // Connect first, so that a wrong address fails before the entire backup is verified.
     restore.connection = Some(restore.connect()?);
     let mut progress = Progress::default();
@@ -114,7 +118,7 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
                 continue;
             }
             if let Some(outcome) = kept.get(&key) {
-                restore.report.count(&record, *outcome);
+                restore.report.count(&key, &record, *outcome);
                 continue;
             }
             bytes += record.value.as_ref().map_or(0, |value| value.as_bytes().len());
@@ -130,12 +134,13 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
         bytes = 0;
     }
     progress.end();
+    let prefers_cluster = args.prefer == Some(Side::Cluster);
     if args.node.json {
         print_line(&restore.report.json(&cluster, as_new_writes))?;
     } else {
-        print_line(&restore.report.text())?;
+        print_line(&restore.report.text(prefers_cluster))?;
     }
-    Ok(restore.report.is_complete())
+    Ok(restore.report.is_complete(prefers_cluster))
 }
 
 /// The passes over each part, in order. Old tombstones and expired values go last: the cluster may purge them
@@ -326,7 +331,7 @@ impl Restore<'_> {
                     last_progress = Instant::now();
                 }
                 Err(RestoreError::Transient(error) | RestoreError::Permanent(error)) => {
-                    let advice = if self.args.anew || self.args.undelete || self.args.overwrite {
+                    let advice = if self.policy.may_rewrite() {
                         "running the command again may rewrite keys that clients have changed since"
                     } else {
                         "it is safe to run the command again"

@@ -39,6 +39,8 @@ pub struct Policy {
     pub undelete: bool,
     /// Rewrite values whose key has no value or a different one.
     pub overwrite: bool,
+    /// Rewrite the results of conditional writes that have lost to a higher version, which may be older.
+    pub prefers_backup: bool,
     /// The restore has waited once for the clocks, so a record from the future now counts as rejected.
     pub has_waited: bool,
 }
@@ -52,6 +54,11 @@ enum KeyState {
 }
 
 impl Policy {
+    /// Returns whether any record may be written as a new write.
+    pub fn may_rewrite(self) -> bool {
+        self.as_new_writes || self.undelete || self.overwrite || self.prefers_backup
+    }
+
     /// Returns the intended outcome of a record. `is_live` means that it is a value that has not expired.
     fn decide(self, is_rejected: bool, is_live: bool, found: KeyState) -> Outcome {
         let rewrites = is_live
@@ -66,6 +73,7 @@ impl Policy {
             KeyState::Same if !is_rejected || self.undelete || self.overwrite => Outcome::Applied,
             _ if is_rejected => Outcome::Rejected,
             KeyState::Absent => Outcome::SupersededByDelete,
+            KeyState::OtherValue if !is_live => Outcome::Recreated,
             KeyState::Same | KeyState::OtherValue => Outcome::SupersededByValue,
         }
     }
@@ -177,8 +185,18 @@ impl Window {
                 _ if live.is_some() => KeyState::Absent,
                 _ => KeyState::Same,
             };
+            // The result of a conditional write takes its version from what it has read, so an older write of another
+            // history may have a higher one.
+            let is_conditional = record.version.step() > 0;
             let outcome = match policy.decide(*is_rejected, live.is_some(), found) {
                 Outcome::Applied if record.value.is_some() && live.is_none() => Outcome::Expired,
+                Outcome::SupersededByDelete | Outcome::SupersededByValue if is_conditional => {
+                    if policy.prefers_backup {
+                        Outcome::Rewritten
+                    } else {
+                        Outcome::Undecided
+                    }
+                }
                 outcome => outcome,
             };
             decided.push((*index, outcome));
@@ -188,7 +206,8 @@ impl Window {
 
     fn settle(&mut self, index: usize, outcome: Outcome, report: &mut Report) {
         self.pending.retain(|pending| *pending != index);
-        report.count(&self.records[index].1, outcome);
+        let (key, record) = &self.records[index];
+        report.count(key, record, outcome);
     }
 
     /// Records an error reply. The first permanent error takes precedence over all others.
@@ -264,7 +283,7 @@ mod tests {
             (false, true, Same, [Applied; 4]),
             (false, true, Absent, [deleted, deleted, Rewritten, Rewritten]),
             (false, true, OtherValue, [newer, newer, newer, Rewritten]),
-            (false, false, OtherValue, [newer; 4]),
+            (false, false, OtherValue, [Recreated; 4]),
             (true, true, Same, [Rejected, late, Applied, Applied]),
             (true, true, Absent, [Rejected, late, late, late]),
             (true, true, OtherValue, [Rejected, late, Rejected, late]),

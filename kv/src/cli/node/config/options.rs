@@ -70,7 +70,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "NUMBER")]
     pub weight: Option<Weight>,
     /// Data directory, created if missing and locked while the node runs. A node that restarts with it remains the same
-    /// member [default: orrery-data, or orrery-data-HOST-PORT (from the peer address) if that belongs to another node]
+    /// member [default: orrery-data, or orrery-data-HOST-PORT (from the peer address) if another node is running in that]
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// Exit unless the data directory holds a member's data. Add this after a node's first start, so that an unmounted
@@ -113,10 +113,10 @@ pub struct ServeArgs {
     #[command(flatten)]
     pub limits: LimitArgs,
     /// Default consistency level of reads: one, session, quorum, all or linearizable.
-    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
+    #[arg(long, value_name = "LEVEL", default_value_t)]
     pub default_read: Level,
     /// Default consistency level of writes: one, session, quorum, all or linearizable.
-    #[arg(long, value_name = "LEVEL", default_value_t = Level::Quorum)]
+    #[arg(long, value_name = "LEVEL", default_value_t)]
     pub default_write: Level,
     /// Report cluster mode in HELLO and INFO, for Redis Cluster clients. CLUSTER commands work either way.
     #[arg(long)]

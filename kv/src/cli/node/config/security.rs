@@ -20,6 +20,13 @@ pub struct SecurityArgs {
     /// File with the password of the default user [default: the variable ORRERY_PASSWORD, or no password]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// File with the secret that peers without TLS prove to each other. Must be the same on every node [default: the
+    /// password of the default user]
+    #[arg(long, value_name = "FILE")]
+    peer_secret_file: Option<PathBuf>,
+    /// Trust everyone who reaches the ports: listen beyond loopback without users, and admit peers that prove nothing.
+    #[arg(long)]
+    trusted_network: bool,
     /// Certificate of this node, in PEM format, which must name its advertised hosts. Enables TLS. `orrery certs` creates
     /// one.
     #[arg(long, value_name = "FILE", requires = "tls_key")]
@@ -46,6 +53,8 @@ impl SecurityArgs {
     pub fn apply(&self, options: &mut Options) -> Result<()> {
         options.acl_file = self.acl_file.clone();
         options.password_file = self.password_file.clone();
+        options.peer_secret_file = self.peer_secret_file.clone();
+        options.trusted_network = self.trusted_network;
         let password = password_from_environment().filter(|_| self.password_file.is_none());
         let password = password.map(Password::new).transpose();
         options.password = password.with_context(|| format!("cannot use {PASSWORD_VARIABLE}"))?;

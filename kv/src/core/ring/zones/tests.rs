@@ -150,8 +150,8 @@ const PATTERNS: [Pattern; 6] = [
 ];
 
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
     let sizes = (3..=16).chain([25, 40, 100]);
     for ((name, pattern), members) in
         PATTERNS.into_iter().flat_map(|it| sizes.clone().map(move |n| (it, n)))
@@ -166,8 +166,8 @@ fn rebalance_brings_every_share_within_a_tenth_of_its_entitlement() {
 }
 
 #[test]
-#[ignore = "slow without optimization; run by `cargo verify --all`"]
-fn join_moves_data_only_to_the_joiner_and_shares_stay_within_a_tenth_or_return_there() {
+#[ignore = "takes too long for CI; run by `cargo verify --long`"]
+fn campaign_join_moves_data_only_to_the_joiner_and_shares_stay_within_a_tenth_or_return_there() {
     check_joins_up_to(30);
 }
 

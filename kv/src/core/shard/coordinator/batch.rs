@@ -3,6 +3,9 @@
 //!
 //! Each request still begins where it stands among the inputs, with its version and its local read or write. Only its
 //! messages wait, until the node sends the batch or the shard gets an input that is no request.
+//!
+//! A LINEARIZABLE write is in two batches. The first queries the versions of a majority, as in `put.rs`. Once that has
+//! responded, the write gets its version, and goes on in a batch of writes under a new operation id.
 
 use crate::core::{
     compat::MessageTag,
@@ -18,11 +21,11 @@ use crate::core::{
     record::{Record, RecordRef},
     shard::state::{
         Pending, Shard,
-        batches::{Batch, Item, Share},
+        batches::{Batch, BatchKind, Item, Share},
         requests::{Get, GetPhase, reply_found},
     },
     time::{Micros, Timestamp},
-    types::{Key, NodeId, OpId, RequestId, Slot},
+    types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
 /// For this long, the reads of all shards prefer the same peers, so that a pipeline's responses arrive together.
@@ -64,26 +67,13 @@ impl Shard {
         };
 
         match request {
-            Request::Put { key, value, level }
-                if level != Level::Linearizable && fits_in_batch(value.as_ref()) =>
-            {
-                let version = self.first_version(id, value.as_ref(), env)?;
-                let record = Record { version, value };
-
-                // If the local store refuses the record, the put may have to be reissued or rejected, which only the
-                // general path does.
-                if is_owner
-                    && !self.store_if_newest(slot, &RecordRef::of(key.as_bytes(), &record), env)
-                {
-                    self.put_versioned(id, key, slot, record, level, env);
-                    return None;
-                }
-
-                // At ONE and SESSION, the local write meets the level. The other replicas still get the record.
-                if missing == 0 {
-                    env.reply(id, Reply::Written(record.version));
-                }
-                self.push_item(item(key, Some(record), Timestamp(0)), true, level);
+            // The query carries no value, so the size of that does not matter yet.
+            Request::Put { key, value, level: level @ Level::Linearizable } => {
+                let query = item(key, None, Timestamp(0));
+                self.push_item(query, BatchKind::VersionQueries, level).values.push(value);
+            }
+            Request::Put { key, value, level } if fits_in_batch(value.as_ref()) => {
+                self.write_in_batch(item(key, None, Timestamp(0)), value, level, is_owner, env);
             }
             // Anything but the common case is left to the general path, before this one has stored the record.
             Request::Restore { key, record, level }
@@ -97,29 +87,74 @@ impl Shard {
                 }
 
                 let restore = Item { is_restore: true, ..item(key, Some(record), Timestamp(0)) };
-                self.push_item(restore, true, level);
+                self.push_item(restore, BatchKind::Writes, level);
                 env.count_event(Event::BatchItemRestored, 1);
             }
             // Without a record of its own to compare, the coordinator fetches one.
             Request::Get { key, level, at_least: None } if !is_owner => {
                 let fetch = Item { needs_record: true, ..item(key, None, Timestamp(0)) };
-                self.push_item(fetch, false, level);
+                self.push_item(fetch, BatchKind::Reads, level);
             }
             Request::Get { key, level, at_least: None } if level.is_majority() => {
                 // A replica that agrees sends no value, so its size does not matter.
                 let record = self.store.get_in(slot, key.as_bytes());
                 let horizon = self.horizon_of(slot, record.as_ref());
-                self.push_item(item(key, record, horizon), false, level);
+                self.push_item(item(key, record, horizon), BatchKind::Reads, level);
             }
             other => return Some(other),
         }
         None
     }
 
+    /// Gives a put its version, stores it if this node is a replica, and adds it to the open batch of writes.
     #[inline(always)]
-    fn push_item(&mut self, item: Item, is_write: bool, level: Level) {
+    fn write_in_batch(
+        &mut self,
+        item: Item,
+        value: Option<Value>,
+        level: Level,
+        is_owner: bool,
+        env: &mut impl Env,
+    ) {
+        let Item { request, slot, .. } = item;
+        let Some(version) = self.first_version(request, value.as_ref(), env) else { return };
+        let record = Record { version, value };
+
+        // If the local store refuses the record, the put may have to be reissued or rejected, which only the general
+        // path does.
+        let stays_in_batch = fits_in_batch(record.value.as_ref())
+            && (!is_owner
+                || self.store_if_newest(slot, &RecordRef::of(item.key.as_bytes(), &record), env));
+        if !stays_in_batch {
+            return self.put_versioned(request, item.key, slot, record, level, env);
+        }
+
+        // At ONE and SESSION, the local write meets the level. The other replicas still get the record.
+        if item.missing == 0 {
+            env.reply(request, Reply::Written(version));
+        }
+        self.push_item(Item { record: Some(record), ..item }, BatchKind::Writes, level);
+    }
+
+    /// Starts the write phase of the puts whose version queries a majority has answered. The clock has observed the
+    /// answers.
+    fn write_queried(&mut self, queried: Vec<(Item, Option<Value>)>, env: &mut impl Env) {
+        probe!(crate::knobs::reach("batches: a write followed its version query"));
+        let level = Level::Linearizable;
+        for (item, value) in queried {
+            let owners = self.ring.owners(item.slot);
+            let is_owner = owners.position(self.config.node).is_some();
+            let missing = (level.count_of(owners.all().len()) - usize::from(is_owner)) as u8;
+            self.write_in_batch(Item { missing, ..item }, value, level, is_owner, env);
+        }
+        self.send_batches(env);
+    }
+
+    /// Adds an item to the open batch of its kind, and returns that batch.
+    #[inline(always)]
+    fn push_item(&mut self, item: Item, kind: BatchKind, level: Level) -> &mut Batch {
         // A batch has one level, and one bit for each item. If the open one cannot take this item, another begins.
-        let open = &mut self.batches.open[usize::from(is_write)];
+        let open = &mut self.batches.open[kind as usize];
         let mut capacity = INITIAL_ITEMS;
         if let Some(closed) =
             open.take_if(|batch| batch.level != level || batch.items.len() == MAX_BATCH_ITEMS)
@@ -129,9 +164,14 @@ impl Shard {
         }
 
         let batch = open.get_or_insert_with(|| Batch {
-            is_write,
+            kind,
             level,
             items: Vec::with_capacity(capacity),
+            values: Vec::with_capacity(if kind == BatchKind::VersionQueries {
+                capacity
+            } else {
+                0
+            }),
             shares: Vec::new(),
             attached: 0,
             unanswered: 0,
@@ -147,6 +187,7 @@ impl Shard {
         self.batches.attached += 1;
         self.batches.unanswered += usize::from(item.missing > 0);
         batch.items.push(item);
+        batch
     }
 
     /// Sends the unsent batches.
@@ -189,7 +230,7 @@ impl Shard {
         env.count_event(Event::BatchItemSent, count);
 
         // Each item is encoded once, whatever the number of its replicas.
-        let record_bytes = if batch.is_write { batch.bytes } else { 0 };
+        let record_bytes = if batch.is_write() { batch.bytes } else { 0 };
         let mut encoded = Vec::with_capacity(count * size_of::<Key>() * 3 + record_bytes);
         let turn = env.uptime().0 / PEER_ROTATION.0;
         let mut peers = Vec::new();
@@ -197,8 +238,11 @@ impl Shard {
         for (index, item) in batch.items.iter().enumerate() {
             let key = item.key.as_bytes();
             let batch_item = match &item.record {
-                Some(record) if batch.is_write => {
+                Some(record) if batch.is_write() => {
                     BatchItem::write(index as u8, RecordRef::of(key, record))
+                }
+                _ if batch.kind == BatchKind::VersionQueries => {
+                    BatchItem { index: index as u8, key, request: ItemRequest::VersionQuery }
                 }
                 _ if item.needs_record => {
                     BatchItem { index: index as u8, key, request: ItemRequest::Fetch }
@@ -208,9 +252,9 @@ impl Shard {
             batch_item.encode(&mut encoded);
             ends[index + 1] = encoded.len() as u32;
 
-            // A write goes to all replicas, and a read only to as many as its level needs.
+            // A write goes to all replicas, and any other item only to as many as its level needs.
             self.rank_peers(item.slot, turn, &mut peers);
-            if !batch.is_write {
+            if !batch.is_write() {
                 peers.sort_unstable_by_key(|(rank, _)| *rank);
                 peers.truncate(item.missing.into());
             }
@@ -309,12 +353,13 @@ impl Shard {
 
     /// Handles a replica's acknowledgement of a batch.
     pub(crate) fn on_batch_ack(&mut self, from: NodeId, ack: BatchAck, env: &mut impl Env) {
-        // As after any empty response, later writes must be newer than the tombstones that the replica has purged.
+        // Later writes must be newer than the versions that the replica has reported, and the tombstones that it has purged.
         self.clock.observe(ack.horizon, env);
 
         let mut detached = ack.items;
+        let mut queried = Vec::new();
         if let Some(batch) =
-            self.batches.all.get_mut(&ack.first).filter(|batch| batch.is_write == ack.is_write)
+            self.batches.all.get_mut(&ack.first).filter(|batch| batch.is_write() == ack.is_write)
             && let Some(share) = batch.shares.iter_mut().find(|share| share.peer == from)
         {
             detached &= !batch.attached;
@@ -328,11 +373,14 @@ impl Shard {
                 if item.missing == 0 {
                     batch.unanswered &= !(1 << index);
                     self.batches.unanswered -= 1;
-                    match &item.record {
-                        Some(record) if batch.is_write => {
+                    match (batch.kind, &item.record) {
+                        (BatchKind::Writes, Some(record)) => {
                             env.reply(item.request, Reply::Written(record.version))
                         }
-                        _ => reply_found(item.request, item.record.take(), env),
+                        (BatchKind::VersionQueries, _) => {
+                            queried.push((item.clone(), batch.values[index].take()))
+                        }
+                        _ => reply_found(item.request, item.record.take(), &self.guard, env),
                     }
                 }
             }
@@ -340,7 +388,7 @@ impl Shard {
             // An answered write stays until every replica has it, because it may still become a hint.
             let awaited =
                 batch.shares.iter().fold(0, |all, share| all | share.sent & !share.acknowledged);
-            let may_become_hints = batch.is_write && self.config.max_hints > 0;
+            let may_become_hints = batch.is_write() && self.config.max_hints > 0;
             let kept = batch.unanswered | if may_become_hints { awaited } else { 0 };
             let fetched = fresh & batch.zone_local;
             self.batches.release(ack.first, !kept);
@@ -349,6 +397,10 @@ impl Shard {
             if fetched != 0 {
                 self.confirm_items(ack.first, fetched, from, env);
             }
+        }
+
+        if !queried.is_empty() {
+            self.write_queried(queried, env);
         }
 
         // For an item that was detached in the meantime, the bit stands for the ordinary response.
@@ -362,12 +414,16 @@ impl Shard {
     }
 
     /// Counts a replica that agrees with the first response to a detached read: this node's own, or one from its zone.
+    /// For a detached put, counts the replica's response to its version query.
     fn on_agreement(&mut self, from: NodeId, op: OpId, env: &mut impl Env) {
         let first = match self.pending.get(&op) {
             Some(Pending::Get(Get { phase: GetPhase::Querying { answers, .. }, .. })) => {
                 answers.first()
             }
-            Some(Pending::Get(_) | Pending::Put(_) | Pending::Scan(_)) | None => None,
+            Some(Pending::Put(_)) => {
+                return self.on_read_response(from, op, None, Timestamp(0), env);
+            }
+            Some(Pending::Get(_) | Pending::Scan(_)) | None => None,
         };
 
         match first.map(|first| first.record.clone()) {
@@ -384,7 +440,7 @@ impl Shard {
             let is_awaited =
                 |share: &&Share| share.sent & !share.acknowledged & batch.unanswered != 0;
             let awaited = batch.shares.iter().filter(is_awaited).map(|share| share.peer);
-            self.should_hedge(self.overdue_ticks(batch.hedges + 1, awaited), 0, batch.is_write)
+            self.should_hedge(self.overdue_ticks(batch.hedges + 1, awaited), 0, batch.is_write())
         };
         let waiting = waiting.map(|(first, batch)| (*first, batch.unanswered, is_due(batch)));
 

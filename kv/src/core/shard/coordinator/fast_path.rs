@@ -75,7 +75,11 @@ impl Shard {
         }
 
         if value.is_none() {
-            let found = self.store.find(slot, key).and_then(|record| record.value_at(env.now()));
+            let record = self.store.find(slot, key);
+            let found = record.and_then(|record| record.value_at(env.now()));
+            if found.is_none() && record.is_some_and(|record| record.is_live()) {
+                self.guard.check_expired_read(env).ok()?;
+            }
             return Some(LocalOutcome::Found(found));
         }
 

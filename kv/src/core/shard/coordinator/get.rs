@@ -35,7 +35,7 @@ impl Shard {
 
         // A key's only replica has no peer to query or to repair.
         if owners.are_only(self.config.node) && at_least.is_none() {
-            return reply_found(request, self.store.get_in(slot, key.as_bytes()), env);
+            return reply_found(request, self.store.get_in(slot, key.as_bytes()), &self.guard, env);
         }
 
         let phase = GetPhase::querying(owners.clone());
@@ -190,7 +190,7 @@ impl Shard {
                 if !get.level.is_majority()
                     || all.all(|answer| answer.has(newest.as_ref(), env.now()))
                 {
-                    reply_found(get.request, newest, env);
+                    reply_found(get.request, newest, &self.guard, env);
                     return true;
                 }
 
@@ -204,7 +204,7 @@ impl Shard {
                 }
                 let needs_repair = !holding.meets(Level::Quorum);
                 let Some(record) = newest.clone().filter(|_| needs_repair) else {
-                    reply_found(get.request, newest, env);
+                    reply_found(get.request, newest, &self.guard, env);
                     return true;
                 };
 
@@ -212,7 +212,7 @@ impl Shard {
                 let stale = stale.iter().map(|answer| answer.from).collect();
                 self.begin_read_repair(op, get, record, holding, stale, env)
             }
-            GetPhase::Repairing { .. } => get.reply_if_repaired(env),
+            GetPhase::Repairing { .. } => get.reply_if_repaired(&self.guard, env),
         }
     }
 

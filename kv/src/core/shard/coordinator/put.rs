@@ -13,8 +13,8 @@
 //! writers as in Lynch and Shvartsman, "Robust Emulation of Shared Memory" (1997).
 
 use crate::core::{
-    env::{Counter, Env, Failure, Reply},
-    message::KeyRequest,
+    env::{Counter, Env, Failure, Reply, Request},
+    message::{KeyRequest, batch::fits_in_batch},
     quorum::{Level, Tally},
     record::{Record, Version},
     ring::{NodeSet, Owners},
@@ -53,6 +53,14 @@ impl Shard {
 
             // The store has a newer version or rejected the record, so take the general path.
             return self.put_versioned(request, key, slot, record, level, env);
+        }
+
+        // Only in a batch does the first phase fetch no record, which is probably as large as the new value.
+        if level == Level::Linearizable && !fits_in_batch(value.as_ref()) && !self.ring.is_joint() {
+            let unbatched =
+                self.add_to_batch(request, slot, Request::Put { key, value, level }, env);
+            debug_assert!(unbatched.is_none(), "a batch takes any version query on a final ring");
+            return self.send_batches(env);
         }
 
         // Only LINEARIZABLE pays a round trip to learn the replicas' versions first. The other levels trust the clock,
@@ -315,7 +323,7 @@ impl Shard {
                 }
                 put.is_acknowledged()
             }
-            Some(Pending::Get(get)) => get.on_repair_ack(from, env),
+            Some(Pending::Get(get)) => get.on_repair_ack(from, &self.guard, env),
             Some(Pending::Scan(_)) => false,
             None => {
                 // The client has its reply, but the acknowledgement still saves the replica a hint.

@@ -44,7 +44,7 @@ impl Shard {
         // A coordinator that is a replica responds first, without a message.
         let me = self.config.node;
         if scan.answered.owners().position(me).is_some() {
-            scan.add_response(me, self.scan_page(scan.slot, scan.from, env.now()));
+            scan.add_response(me, self.scan_page(scan.slot, scan.from, env));
         }
         if self.advance_scan(&scan, env) {
             return;
@@ -84,7 +84,11 @@ impl Shard {
     }
 
     /// Returns this replica's page of a slot, from a hash position.
-    fn scan_page(&self, slot: Slot, from: u32, now: Timestamp) -> Listed {
+    fn scan_page(&self, slot: Slot, from: u32, env: &impl Env) -> Listed {
+        // A replica whose clock is in doubt reports no value as expired.
+        let is_clock_trusted = self.guard.check_expired_read(env).is_ok();
+        let now = if is_clock_trusted { env.now() } else { Timestamp::default() };
+
         let listed = self.store.list(slot, from, self.config.bounds.keys_listed, now);
         Listed { horizon: self.gc.horizon(slot), ..listed }
     }
@@ -115,12 +119,7 @@ impl Shard {
         env: &mut impl Env,
     ) {
         if slot.0 < self.ring.size() && self.owns(slot, env) {
-            // A replica with an untrusted clock reports no value as expired.
-            let is_clock_trusted =
-                self.guard.check_write(self.peer_count(), &self.clock, env).is_ok();
-            let now = if is_clock_trusted { env.now() } else { Timestamp::default() };
-
-            let listed = self.scan_page(slot, position, now);
+            let listed = self.scan_page(slot, position, env);
             let answer = SlotsAnswer::Listed { op, listed };
             self.send(from, ShardBody::SlotsAnswer { shard, answer }, env);
         }

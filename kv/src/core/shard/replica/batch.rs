@@ -54,7 +54,10 @@ impl Shard {
         }
 
         let keys = items.iter().map(|received| (received.slot, received.item.key));
-        if items.iter().all(|received| matches!(received.item.request, ItemRequest::Read(_))) {
+        let needs_only_version = |received: &ReceivedItem<'_>| {
+            matches!(received.item.request, ItemRequest::Read(_) | ItemRequest::VersionQuery)
+        };
+        if items.iter().all(needs_only_version) {
             self.store.prefetch_versions(keys);
         } else {
             self.store.prefetch(keys);
@@ -100,7 +103,8 @@ impl Shard {
         }
     }
 
-    /// Stores a write, or agrees with a read. Returns false, and does nothing, if the item needs an answer of its own.
+    /// Stores a write, agrees with a read, or reports a version. Returns false, and does nothing, if the item needs an answer
+    /// of its own.
     #[inline]
     fn serve_item(
         &mut self,
@@ -109,6 +113,13 @@ impl Shard {
         ack: &mut BatchAck,
         env: &mut impl Env,
     ) -> bool {
+        // The coordinator needs only a timestamp that its next version must exceed, so one serves for the entire batch.
+        if matches!(item.request, ItemRequest::VersionQuery) {
+            let held = self.store.find(slot, item.key).map(|record| record.version.timestamp);
+            ack.horizon = ack.horizon.max(self.gc.horizon(slot)).max(held.unwrap_or_default());
+            return !ack.is_write;
+        }
+
         // A write that loses needs a response of its own, because the coordinator may have to reissue it.
         let ItemRequest::Read(theirs) = item.request else {
             return ack.is_write

@@ -7,10 +7,19 @@ use crate::core::{
     quorum::Level,
     record::Record,
     time::Timestamp,
-    types::{Key, NodeId, OpId, RequestId, Slot},
+    types::{Key, NodeId, OpId, RequestId, Slot, Value},
 };
 
-/// A read or a write in a batch.
+/// The kind of the requests in a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum BatchKind {
+    Reads,
+    Writes,
+    /// The first phase of LINEARIZABLE writes. Each continues in a batch of writes.
+    VersionQueries,
+}
+
+/// A request in a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Item {
     pub(crate) request: RequestId,
@@ -48,12 +57,14 @@ impl Share {
     }
 }
 
-/// Reads or writes at one level, on a final ring.
+/// Requests of one kind and level, on a final ring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Batch {
-    pub(crate) is_write: bool,
+    pub(crate) kind: BatchKind,
     pub(crate) level: Level,
     pub(crate) items: Vec<Item>,
+    /// For version queries, the value that each item is to write, or `None` for a delete.
+    pub(crate) values: Vec<Option<Value>>,
     pub(crate) shares: Vec<Share>,
     /// The items that still belong to the batch, and those among them that have no reply yet.
     pub(crate) attached: u64,
@@ -67,11 +78,16 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    #[inline]
+    pub(crate) fn is_write(&self) -> bool {
+        self.kind == BatchKind::Writes
+    }
+
     /// Keeps the first response to a fetch, or compares a later one with it. Returns whether the response counts as an
     /// acknowledgement.
     #[inline]
     pub(crate) fn accept(&mut self, index: usize, fetched: Fetched<'_>) -> bool {
-        if self.is_write || self.attached >> index & 1 == 0 {
+        if self.kind != BatchKind::Reads || self.attached >> index & 1 == 0 {
             return false;
         }
 
@@ -96,8 +112,8 @@ impl Batch {
 /// A shard's batches in flight.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Batches {
-    /// The batch of reads and the batch of writes that still take requests.
-    pub(crate) open: [Option<Batch>; 2],
+    /// The batch of each [`BatchKind`] that still takes requests.
+    pub(crate) open: [Option<Batch>; 3],
     /// The ones that take no more requests, and will be sent with the open ones.
     pub(crate) closed: Vec<Batch>,
     /// The sent ones, by the operation id of their first item.

@@ -3,7 +3,7 @@
 
 use super::{
     Pending, Shard,
-    batches::{Batch, Item},
+    batches::{Batch, BatchKind, Item},
     requests::{Attempt, Get, GetPhase, Put, PutPhase, ReadResponse},
 };
 use crate::core::{
@@ -74,7 +74,11 @@ impl Shard {
         let responders: Vec<_> =
             [self.config.node].into_iter().chain(peers).filter(|node| tally.count(*node)).collect();
 
-        if let Some(record) = record.clone().filter(|_| batch.is_write) {
+        if batch.kind == BatchKind::VersionQueries {
+            let phase = PutPhase::Querying { value: batch.values[index].clone(), answered: tally };
+            return Pending::Put(Put { request, key, slot, level, phase, hedges });
+        }
+        if let Some(record) = record.clone().filter(|_| batch.is_write()) {
             let attempt =
                 if is_restore { Attempt::Restored(NodeSet::default()) } else { Attempt::First };
             let phase = PutPhase::Writing { record, acknowledged: tally, attempt };

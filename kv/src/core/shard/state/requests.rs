@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::resolve::{self, ReplicaResponse};
 use crate::core::{
+    clock::ClockGuard,
     env::{Counter, Env, Failure, Reply},
     message::KeyRequest,
     quorum::{Level, Tally},
@@ -275,8 +276,23 @@ pub(crate) fn newest(answers: &[ReadResponse], owners: &Owners) -> Option<Record
     Some(tombstone.unwrap_or(newest).clone())
 }
 
-/// Replies to a read. An expired value is returned as deleted.
-pub(crate) fn reply_found(request: RequestId, found: Option<Record>, env: &mut impl Env) {
+/// Replies to a read. An expired value is returned as deleted, unless the clock by which it has expired is in doubt.
+pub(crate) fn reply_found(
+    request: RequestId,
+    found: Option<Record>,
+    guard: &ClockGuard,
+    env: &mut impl Env,
+) {
+    // A proposer checks the clock itself.
+    if found.as_ref().is_some_and(|record| record.has_expired(env.now()))
+        && !request.is_of_proposer()
+        && let Err(error) = guard.check_expired_read(env)
+    {
+        probe!(crate::knobs::reach("clocks: a read rejected an expiry in doubt"));
+        env.note(Counter::ClockRefused);
+        return env.reply(request, Reply::Failed(Failure::Clock(error)));
+    }
+
     let found = found.map(|record| record.at(env.now()));
     env.reply(request, Reply::Found(found));
 }
@@ -310,19 +326,24 @@ impl Get {
     }
 
     /// Counts a replica's acknowledgement of the read repair. Returns whether the get is complete.
-    pub(crate) fn on_repair_ack(&mut self, from: NodeId, env: &mut impl Env) -> bool {
+    pub(crate) fn on_repair_ack(
+        &mut self,
+        from: NodeId,
+        guard: &ClockGuard,
+        env: &mut impl Env,
+    ) -> bool {
         if let GetPhase::Repairing { holding, .. } = &mut self.phase {
             holding.count(from);
         }
-        self.reply_if_repaired(env)
+        self.reply_if_repaired(guard, env)
     }
 
     /// Replies if a majority of the replicas holds the newest record. Returns whether it replied.
-    pub(crate) fn reply_if_repaired(&self, env: &mut impl Env) -> bool {
+    pub(crate) fn reply_if_repaired(&self, guard: &ClockGuard, env: &mut impl Env) -> bool {
         let GetPhase::Repairing { record, holding } = &self.phase else { return false };
         let enough = holding.meets(Level::Quorum);
         if enough {
-            reply_found(self.request, Some(record.clone()), env);
+            reply_found(self.request, Some(record.clone()), guard, env);
         }
         enough
     }

@@ -197,7 +197,9 @@ fn scan_ignores_expiry_by_untrusted_clock() {
     let now = world.effects.now;
     for node in [2, 3] {
         // The replica has measured no peer's clock.
-        world.shards.get_mut(&NodeId(node)).unwrap().guard = ClockGuard::new(Micros(80_000));
+        let shard = world.shards.get_mut(&NodeId(node)).unwrap();
+        shard.guard = ClockGuard::new(Micros(80_000));
+        shard.guard.adopt(&shard.ring, NodeId(node));
     }
     world.effects.now = 1_000_000;
     world.deliver(|_, to, _| to != 1);

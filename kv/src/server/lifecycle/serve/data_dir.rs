@@ -11,8 +11,11 @@ use anyhow::{Result, bail, ensure};
 use tracing::info;
 
 use crate::server::{
-    config::{options::Options, settings::Settings},
-    storage::data_dir::{DataDir, InUse, last_journal, owner_of},
+    config::{
+        options::Options,
+        settings::{Settings, Start},
+    },
+    storage::data_dir::{DataDir, InUse, is_in_use, last_journal, owner_of},
 };
 
 /// Maximum characters of a hostname in a directory name, which is limited to 255 bytes.
@@ -31,9 +34,11 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// Both `shared` and the process's own directory hold a member at its address.
+    /// Both `shared` and the process's own directory hold a member at its address. Or the process would form a new cluster
+    /// beside the directory of a stopped member, which may be its own under an earlier address.
     #[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
-    pub(crate) fn pick_data_dir(&mut self, shared: &Path, peer: &str) -> Result<PathBuf> {
+    pub(crate) fn pick_data_dir(&mut self, shared: &Path, settings: &Settings) -> Result<PathBuf> {
+        let peer = settings.advertise_peer.as_str();
         let own = own_dir(shared, peer);
         let shared_owner = match owner_of(shared) {
             Some(owner) if owner == peer => Owner::ThisProcess,
@@ -41,6 +46,18 @@ impl Options {
             None => Owner::Unknown,
         };
         let has_own_journal = last_journal(&own).is_some();
+
+        let has_data = has_own_journal || matches!(shared_owner, Owner::ThisProcess);
+        if !has_data
+            && matches!(settings.start, Start::Form { .. })
+            && let Some((dir, owner)) = stopped_member(shared)
+        {
+            bail!(
+                "{0} holds a stopped member at {owner}, but this node is at {peer}; nothing was changed. To continue that \
+                 member at the new address, add --data {0}. To start an empty node, name another directory with --data",
+                dir.display()
+            );
+        }
 
         match shared_owner {
             Owner::ThisProcess if has_own_journal => bail!(
@@ -61,6 +78,24 @@ impl Options {
             }
         }
     }
+}
+
+/// Finds a default directory that holds a member, and that no process uses. Returns it with its owner.
+fn stopped_member(shared: &Path) -> Option<(PathBuf, String)> {
+    let name = shared.file_name()?.to_str()?;
+    let parent = shared.parent().filter(|parent| *parent != Path::new(""));
+    let entries = std::fs::read_dir(parent.unwrap_or(Path::new("."))).ok()?;
+    let mut dirs: Vec<PathBuf> =
+        entries.flatten().map(|entry| shared.with_file_name(entry.file_name())).collect();
+    dirs.sort();
+
+    // Only the names count that a process picks by itself, so that an operator's copy blocks nothing.
+    dirs.into_iter().find_map(|dir| {
+        dir.file_name()?.to_str()?.strip_prefix(name)?;
+        let owner = owner_of(&dir)?;
+        let is_default = dir == shared || dir == own_dir(shared, &owner);
+        (is_default && !is_in_use(&dir)).then_some((dir, owner))
+    })
 }
 
 /// Returns `orrery-data-127.0.0.1-17002` for `orrery-data` and `127.0.0.1:17002`.

@@ -5,17 +5,14 @@
 //! member's identity is known.
 
 mod data_dir;
+mod outsider;
 mod reload;
 mod startup;
 
-use std::{
-    collections::BTreeSet, convert::Infallible, net::SocketAddr, pin::Pin, sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use bytes::BytesMut;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use self::startup::{SalvagedRecords, StartupPlan, plan_startup};
@@ -40,19 +37,11 @@ use crate::{
         },
         host::timers::Timers,
         http,
-        net::{
-            accept::accept_peer,
-            framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
-        },
-        platform::{JoinSet, TcpListener, TcpStream, Tls, blocking, raise_backlog},
+        platform::{TcpListener, blocking, raise_backlog},
         state::{ProcessState, Server, security::Security},
         storage::data_dir::{DataDir, OpenJournal},
     },
-    wire::{self, Refusal, Welcome},
 };
-
-/// Maximum number of handshakes being rejected at a time.
-const MAX_REJECTED_HANDSHAKES: usize = 16;
 
 /// Runs a server until `stop` completes, the node leaves its cluster, or its join is cancelled.
 ///
@@ -77,7 +66,8 @@ pub async fn serve(
 /// # Errors
 ///
 /// As for [`serve`]. Also fails if [`Options::require_data`] is set and there is no journal, or if an ACL
-/// file, a password file or a certificate is invalid.
+/// file, a password file or a certificate is invalid. An address beyond loopback needs users and authenticated peers, or
+/// [`Options::trusted_network`].
 pub async fn serve_with(
     settings: Settings,
     options: Options,
@@ -205,10 +195,13 @@ async fn run_memberships(
     if let Some(identity) = &mut plan.next_identity
         && plan.open_journal.is_none()
     {
-        let tls = process.security.tls();
+        let security = &process.security;
+        let auth = security.peer_auth();
+        let forming = Some(identity.ring.cluster());
         tokio::select! {
             biased;
-            checked = bootstrap::check(&tls, settings, identity, &plan.salvaged.records) => checked?,
+            checked = bootstrap::check(&auth, settings, identity, &plan.salvaged.records) => checked?,
+            never = outsider::answer_peers(security, &peer_listener, forming) => match never {},
             () = &mut stop => return Ok(Ended::Drained),
         }
     }
@@ -345,7 +338,7 @@ async fn join_as_new_member(
             origin.check(&identity.ring)?;
             Ok(Some(identity))
         }),
-        never = reject_handshakes(&process.security, peers) => match never {},
+        never = outsider::answer_peers(&process.security, peers, None) => match never {},
     };
 
     // The staged journal is committed only if the process has become a member.
@@ -363,37 +356,6 @@ async fn join_as_new_member(
 
     let Some(identity) = outcome? else { return Ok(None) };
     Ok(Some((identity, journal)))
-}
-
-/// Rejects all handshakes while this process is not in a ring. Members connect to check that it is reachable, and other
-/// new processes may try to join through it.
-async fn reject_handshakes(security: &Security, peers: &TcpListener) -> Infallible {
-    let mut handshakes = JoinSet::new();
-    loop {
-        tokio::select! {
-            biased;
-            Some(_) = handshakes.join_next() => {}
-            accepted = peers.accept() => match accepted {
-                Ok((stream, _)) if handshakes.len() < MAX_REJECTED_HANDSHAKES => {
-                    let rejection = reject_handshake(security.tls(), stream);
-                    handshakes.spawn(timeout(HANDSHAKE_TIMEOUT, rejection));
-                }
-                // Too many at once: close it without a reply.
-                Ok(_) => {}
-                // Back off, so that a lasting error does not make this loop spin.
-                Err(_) => sleep(Duration::from_millis(100)).await,
-            }
-        }
-    }
-}
-
-/// Reads one handshake, and replies that this process is not a member.
-async fn reject_handshake(tls: Arc<Tls>, socket: TcpStream) {
-    let Ok(Some(mut peer)) = accept_peer(&tls, socket).await else { return };
-    let handshake = read_frame(&mut peer, &mut BytesMut::new(), wire::MAX_GREETING).await;
-    if let Ok(Some(_)) = handshake {
-        let _ = write_frame(&mut peer, &Welcome::Refused(Refusal::NotAMember)).await;
-    }
 }
 
 /// Spawns the background tasks of one membership.

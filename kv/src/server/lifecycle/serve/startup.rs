@@ -6,10 +6,7 @@ use tracing::{info, warn};
 
 use super::data_dir;
 use crate::{
-    core::{
-        ring::{ClusterId, Ring},
-        types::Limits,
-    },
+    core::ring::{ClusterId, Ring},
     node::durability::recovery::Recovered,
     server::{
         cluster::{bootstrap, zones},
@@ -18,7 +15,7 @@ use crate::{
             identity::Identity,
             settings::{DEFAULT_REPLICATION, Settings, Start},
         },
-        state::ProcessState,
+        state::{ProcessState, security::NO_PEER_CREDENTIALS},
         storage::{
             data_dir::{DataDir, LastMember, OpenJournal, record_owner},
             salvage::Salvage,
@@ -116,11 +113,12 @@ impl RecordOrigin {
 /// `formed` is its identity in the new cluster that the flags describe, or `None` if they make it join one. An error
 /// in it counts only if that identity is needed.
 pub fn plan_startup(
-    ProcessState { settings, profile, .. }: &ProcessState,
+    process: &ProcessState,
     dir: Option<&DataDir>,
     require_data: bool,
     formed: Option<Result<Identity>>,
 ) -> Result<StartupPlan> {
+    let ProcessState { settings, profile, .. } = process;
     let (Start::Form { members, .. } | Start::Join { members }) = settings.start.clone();
     let salvaged = SalvagedRecords::default();
     let mut plan =
@@ -140,19 +138,25 @@ pub fn plan_startup(
         LastMember::Member(Identity { ring, me, instance }, open_journal)
             if ring.is_join_cancelled(instance) =>
         {
+            check_stored_ring(process, &ring)?;
             plan.salvaged = SalvagedRecords::of_member(open_journal.recovered);
             info!(node = %me, "previous join was cancelled; retrying");
             plan.known_peers.extend(ring.members().values().map(|member| member.address.clone()));
         }
         LastMember::Member(identity, journal) => {
             zones::check_restart(&identity.ring, identity.me, profile)?;
+            check_stored_ring(process, &identity.ring)?;
             check_member(settings, &identity, &journal)?;
-            warn_about_ignored_settings(settings, &identity.ring);
             plan.next_identity = Some(identity);
             plan.open_journal = Some(*journal);
         }
 
-        LastMember::Corrupt(salvage) => plan_salvage(&mut plan, settings, salvage, formed)?,
+        LastMember::Corrupt(salvage) => {
+            if let Some(ring) = salvage.recovered.ring() {
+                check_stored_ring(process, ring)?;
+            }
+            plan_salvage(&mut plan, settings, salvage, formed)?;
+        }
     }
     Ok(plan)
 }
@@ -186,34 +190,24 @@ fn plan_salvage(
     Ok(())
 }
 
-/// Warns about settings that differ from the limits and the replication factor with which the cluster was formed.
-fn warn_about_ignored_settings(settings: &Settings, ring: &Ring) {
-    // A default value causes no warning, because the operator may not have set it.
+/// Checks the settings against the ring in the data directory.
+fn check_stored_ring(process: &ProcessState, ring: &Ring) -> Result<()> {
+    let ProcessState { settings, expected, security, .. } = process;
+    ensure!(ring.members().len() == 1 || security.can_have_peers(), NO_PEER_CREDENTIALS);
+
+    // `Settings` cannot show whether a value was chosen, so only one that is not the default counts.
+    let mut expected = expected.or_chosen(settings.node.limits);
     if let Start::Form { replication, .. } = settings.start
-        && replication != ring.replication()
         && replication != DEFAULT_REPLICATION
     {
-        warn!(
-            replication,
-            cluster_replication = ring.replication(),
-            "ignoring --replication; it is fixed when a cluster is formed"
-        );
+        expected.replication = Some(replication);
     }
 
-    let configured = settings.node.limits;
-    let agreed = ring.limits();
-    // Lower limits are no mistake if `orrery limits` may have raised the cluster's since it was formed.
-    let may_be_raised =
-        ring.is_extended() && configured.key <= agreed.key && configured.value <= agreed.value;
-    if configured != agreed && configured != Limits::default() && !may_be_raised {
-        warn!(
-            max_key = configured.key,
-            max_value = configured.value,
-            cluster_max_key = agreed.key,
-            cluster_max_value = agreed.value,
-            "ignoring --max-key and --max-value; they apply when a cluster is formed, and `orrery limits` raises them"
-        );
-    }
+    let Some(mismatch) = expected.mismatch(ring) else { return Ok(()) };
+    bail!(
+        "the data directory contradicts the options: {mismatch}; nothing was changed. `orrery limits` raises the limits \
+         of a running cluster, and another --replication needs a new one"
+    )
 }
 
 /// Returns whether the settings bootstrap a cluster of this process alone.

@@ -147,7 +147,7 @@ impl Session {
                 Err(error) => self.refuse(&format_args!("ERR {error}")),
             },
             AclCommand::List => self.reply_list(security.users().lines().collect()),
-            AclCommand::Load => match security.reload_users() {
+            AclCommand::Load => match security.reload_users(&self.process.settings) {
                 Ok(()) => {
                     self.ok();
                     self.refresh_user();

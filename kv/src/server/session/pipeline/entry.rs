@@ -1,6 +1,6 @@
 //! Pipeline entry: collects the results of one command's requests, and encodes its reply.
 //!
-//! A request's `part` is its index within its command. For KEYS and FLUSHALL, that is also its slot.
+//! A request's `part` is its index within its command. For KEYS, DBSIZE and FLUSHALL, that is also its slot.
 //!
 //! A DEL has two phases, each with one request for each key. A plain DEL reads the keys, to count them, and then
 //! writes tombstones. A conditional DEL at ALL deletes them by consensus, and then reads each record to write it to
@@ -49,7 +49,10 @@ impl Entry {
                 let key = keys.get(index as usize)?;
                 Some(FollowUp::Spread { sequence, record: Box::new((key.clone(), record.clone())) })
             }
-            (ReplyKind::Keys(_) | ReplyKind::Flush, Reply::Listed(_, Some(from))) => {
+            (
+                ReplyKind::Keys(_) | ReplyKind::Count | ReplyKind::Flush,
+                Reply::Listed(_, Some(from)),
+            ) => {
                 let slot = Slot(u16::try_from(part).expect("there is a request for each slot"));
                 Some(FollowUp::Page { sequence, slot, from: *from })
             }
@@ -122,6 +125,10 @@ impl Entry {
                 self.results.is_written = true;
                 self.record_value(part, None)
             }
+            Reply::Listed(keys, _) if matches!(self.kind, ReplyKind::Count) => {
+                self.results.found += u32::try_from(keys.len()).expect("a page is short");
+                0
+            }
             Reply::Listed(..) if self.results.is_too_large => 0,
             Reply::Listed(keys, next) => self.record_page(part, keys, next),
             Reply::Failed(failure) => {
@@ -160,6 +167,7 @@ impl Entry {
             | ReplyKind::Del(_)
             | ReplyKind::Scan(_)
             | ReplyKind::Keys(_)
+            | ReplyKind::Count
             | ReplyKind::Flush
             | ReplyKind::Literal(_) => 0,
         }
@@ -186,12 +194,15 @@ impl Entry {
             ReplyKind::Encoded(argument_bytes) => **argument_bytes + value_bytes,
             ReplyKind::Block(block) => block.bytes + self.results.bytes(),
             ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.results.bytes(),
-            ReplyKind::Written | ReplyKind::Exists | ReplyKind::Del(_) => 0,
+            ReplyKind::Written | ReplyKind::Exists | ReplyKind::Count | ReplyKind::Del(_) => 0,
         }
     }
 
     pub(crate) fn lists_keys(&self) -> bool {
-        matches!(self.kind, ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush)
+        matches!(
+            self.kind,
+            ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Count | ReplyKind::Flush
+        )
     }
 
     /// Returns whether this is a DEL whose reads are complete and whose writes have not started. The writes are sent as
@@ -244,7 +255,7 @@ impl Entry {
             ReplyKind::Literal(bytes) => out.extend_from_slice(&bytes),
             ReplyKind::Get => bulk_or_null(out, results.value.as_ref(), dialect),
             ReplyKind::Query(query) => query.encode(out, results.value.as_ref(), dialect),
-            ReplyKind::Exists => reply::integer(out, results.found as usize),
+            ReplyKind::Exists | ReplyKind::Count => reply::integer(out, results.found as usize),
             ReplyKind::Del(_) => match results.tombstone_filter() {
                 Some(filter) if filter.has_value.contains(&false) => {
                     reply::error(out, &filter.full.partial_delete_error())

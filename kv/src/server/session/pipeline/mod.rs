@@ -243,7 +243,9 @@ impl Pipeline {
             | ReplyKind::Written
             | ReplyKind::Exists
             | ReplyKind::Update(_) => {}
-            ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Flush => self.lists += 1,
+            ReplyKind::Scan(_) | ReplyKind::Keys(_) | ReplyKind::Count | ReplyKind::Flush => {
+                self.lists += 1
+            }
         }
 
         // Replies arrive in any order, so each result gets its position now.
@@ -287,6 +289,12 @@ impl Pipeline {
     #[inline]
     pub fn is_update(&self, sequence: u32) -> bool {
         self.updates.iter().chain(&self.exclusive).any(|request| request.sequence == sequence)
+    }
+
+    /// Returns whether any conditional command, or any exclusive request, is in flight.
+    #[inline]
+    pub fn has_updates(&self) -> bool {
+        !self.updates.is_empty() || !self.exclusive.is_empty()
     }
 
     /// Returns the sequence number of the next request.

@@ -38,6 +38,8 @@ pub(crate) enum ReplyKind {
     Scan(Box<Scan>),
     /// The keys of all slots that match the pattern.
     Keys(Box<Pattern>),
+    /// The number of keys in all slots.
+    Count,
     /// No reply: a follow-up command deletes the listed keys, and replies.
     Flush,
     /// The reply of an operation, given the value on which it ran.

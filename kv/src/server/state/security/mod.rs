@@ -1,18 +1,21 @@
 //! The users and certificates of a process. A reload replaces them, and a file that is invalid changes nothing.
 
 pub mod denial_log;
+mod exposure;
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use self::denial_log::DenialLog;
+pub use self::exposure::NO_PEER_CREDENTIALS;
 use crate::{
     resp::acl::Users,
     secrets::{Password, read_text},
     server::{
         config::{options::Options, settings::Settings, tls_options::TlsMode},
+        net::peer_auth::PeerAuth,
         platform::{TcpStream, Tls, reported_path},
         shared::{
             clients::{
@@ -40,6 +43,9 @@ pub struct Security {
     options: Options,
     pub users: Reloadable<Users>,
     tls: Reloadable<Tls>,
+    /// The secret of the peers, as it was at the start. A reload that changed it would cut this node off at its next
+    /// connection.
+    peer_secret: Option<Password>,
     pub denials: DenialLog,
     /// Delays the logins from addresses whose earlier ones have failed.
     pub throttle: Throttle,
@@ -49,15 +55,46 @@ pub struct Security {
 
 impl Security {
     /// Loads the files that `options` name.
+    ///
+    /// # Errors
+    ///
+    /// A file is invalid, or the node would be open to strangers.
     pub fn load(options: &Options, settings: &Settings) -> Result<Self> {
+        let peer_secret = match &options.peer_secret_file {
+            Some(path) => Some(Password::read(path).context("--peer-secret-file")?),
+            None => default_password(options)?,
+        };
+        if peer_secret.is_none() {
+            exposure::check_peers(options, settings)?;
+        }
+
         Ok(Self {
-            users: Reloadable::new(load_users(options)?),
+            users: Reloadable::new(load_users(options, settings)?),
             tls: Reloadable::new(load_tls(options, settings)?),
+            peer_secret,
             options: options.clone(),
             denials: DenialLog::default(),
             throttle: Throttle::default(),
             lobby: Lobby::default(),
         })
+    }
+
+    /// Returns whether a peer without a certificate needs no proof.
+    fn admits_any_peer(&self) -> bool {
+        let is_open = self.peer_secret.is_none() && !exposure::restricts_clients(&self.options);
+        is_open || self.options.trusted_network
+    }
+
+    /// Returns whether any peer can be admitted.
+    pub fn can_have_peers(&self) -> bool {
+        let (_, peer_mode) = self.tls_modes();
+        self.admits_any_peer() || self.peer_secret.is_some() || peer_mode != TlsMode::Off
+    }
+
+    /// Returns what this node currently proves to its peers, and requires of them.
+    pub fn peer_auth(&self) -> PeerAuth {
+        let secret = self.peer_secret.clone();
+        PeerAuth { tls: self.tls(), secret, admits_anyone: self.admits_any_peer() }
     }
 
     pub fn users(&self) -> Arc<Users> {
@@ -83,9 +120,9 @@ impl Security {
     }
 
     /// Reads the ACL file and the password file again.
-    pub fn reload_users(&self) -> Result<()> {
+    pub fn reload_users(&self, settings: &Settings) -> Result<()> {
         ensure!(self.has_user_files(), "this node has no ACL file; start it with --acl-file");
-        let reloaded = self.users.reload(|| load_users(&self.options));
+        let reloaded = self.users.reload(|| load_users(&self.options, settings));
         log_reload("users", &reloaded);
         reloaded
     }
@@ -99,7 +136,7 @@ impl Security {
         }
 
         // The error needs no handling: a failed reload is already logged, and a node need not have user files.
-        let _ = self.reload_users();
+        let _ = self.reload_users(settings);
     }
 
     /// Reloads the certificates if their files have changed. Takes the files' fingerprint at the previous poll, and returns
@@ -132,14 +169,10 @@ impl Security {
     /// Describes the protection that a node lacks, if it listens beyond loopback at these addresses.
     pub fn exposure(&self, client: SocketAddr, peer: SocketAddr) -> Option<String> {
         let is_exposed = |address: SocketAddr| !address.ip().to_canonical().is_loopback();
-        let (client_mode, peer_mode) = self.tls_modes();
+        let (client_mode, _) = self.tls_modes();
         let has_client_tls = client_mode == TlsMode::Required;
-        let has_peer_tls = peer_mode == TlsMode::Required;
-
-        // A required client certificate stands in for a password.
-        let has_client_ca = self.options.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-        let requires_certificate = has_client_tls && has_client_ca;
-        let is_open = self.users().anonymous().is_some() && !requires_certificate;
+        let has_peer_tls = exposure::requires_peer_tls(&self.options);
+        let is_open = exposure::admits_any_client(&self.options, &self.users());
 
         let mut gaps = Vec::new();
         if is_exposed(client) && is_open {
@@ -149,7 +182,11 @@ impl Security {
             gaps.push("the client port accepts plaintext (see --tls-cert)");
         }
         if is_exposed(peer) && !has_peer_tls {
-            gaps.push("anyone who reaches the peer port can join (see --tls-ca)");
+            gaps.push(if self.admits_any_peer() {
+                "anyone who reaches the peer port can join (see --tls-ca)"
+            } else {
+                "the traffic between peers is plaintext (see --tls-ca)"
+            });
         }
         joined(gaps.into_iter())
     }
@@ -178,38 +215,43 @@ fn load_tls(options: &Options, settings: &Settings) -> Result<Arc<Tls>> {
     Ok(Arc::new(tls))
 }
 
-/// Loads the users. For the default user, a password file takes precedence over a password in the options.
-fn load_users(options: &Options) -> Result<Arc<Users>> {
+/// Returns the password of the default user. A file takes precedence over a password in the options.
+fn default_password(options: &Options) -> Result<Option<Password>> {
     let from_file = options.password_file.as_deref().map(Password::read).transpose()?;
-    let password = from_file.as_ref().or(options.password.as_ref()).map(Password::as_bytes);
+    Ok(from_file.or_else(|| options.password.clone()))
+}
 
-    let Some(path) = &options.acl_file else {
+/// Loads the users, and checks that they leave no port open that the options do not open.
+fn load_users(options: &Options, settings: &Settings) -> Result<Arc<Users>> {
+    let password = default_password(options)?;
+    let password = password.as_ref().map(Password::as_bytes);
+
+    let users = if let Some(path) = &options.acl_file {
+        read_acl_file(path, password)
+            .with_context(|| format!("cannot use the ACL file {}", reported_path(path).display()))?
+    } else {
         let mut users = Users::default();
         users.add_default(password);
-        return Ok(Arc::new(users));
+        users
     };
 
-    let users = read_acl_file(path, password)
-        .with_context(|| format!("cannot use the ACL file {}", reported_path(path).display()))?;
+    exposure::check_clients(options, settings, &users)?;
     Ok(Arc::new(users))
 }
 
-/// Reads the users in an ACL file. If it has no default user, adds one with this password.
+/// Reads the users in an ACL file. If it has no default user, that one has this password, or else is turned off.
 fn read_acl_file(path: &Path, password: Option<&[u8]>) -> Result<Users> {
     let mut users = Users::parse(&read_text(path)?)?;
-    // A file that is being rewritten may be empty, which would admit everyone as the default user.
+    // A file that is being rewritten may be empty, which would lock everyone out.
     ensure!(users.names().next().is_some(), "it defines no user");
 
-    let is_added = users.add_default(password);
-    ensure!(
-        is_added || password.is_none(),
-        "it defines the default user, whose password is also set by --password-file or ORRERY_PASSWORD"
-    );
-    if is_added && password.is_none() {
-        warn!(
-            file = %path.display(),
-            "the ACL file has no default user, so clients may do anything without a password; add `user default off`"
+    if password.is_some() {
+        ensure!(
+            users.add_default(password),
+            "it defines the default user, whose password is also set by --password-file or ORRERY_PASSWORD"
         );
+    } else {
+        users.add_disabled_default();
     }
     Ok(users)
 }
