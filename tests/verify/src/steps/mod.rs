@@ -52,21 +52,39 @@ const SWEEP_TESTS: [&str; 3] = [
 ];
 
 /// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
-const DEFERRED_TO_LONG: [&str; 7] =
-    ["api", "async", "clients", "commands", "doc", "engines", "patches"];
+const DEFERRED_TO_LONG: [&str; 18] = [
+    "api",
+    "async",
+    "clients",
+    "commands",
+    "doc",
+    "engines",
+    "headline",
+    "manual-sim",
+    "model",
+    "patches",
+    "programs-rest",
+    "runners",
+    "simulation",
+    "slow-harness",
+    "slow-unit",
+    "sweep-tests",
+    "test-examples",
+    "tools",
+];
 
 /// Returns the steps of all tiers.
 pub fn all(graph: &Graph) -> Vec<Step> {
     let mut steps = source_checks(graph);
     steps.extend(workspace_tests::all(graph));
 
-    for step in [lints(graph), tools(graph), engines(graph)].into_iter().flatten() {
-        let is_deferred = DEFERRED_TO_LONG.contains(&step.name.as_str());
-        let tier = if is_deferred { Tier::Long } else { Tier::All };
-        steps.push(Step { tier, ..step });
-    }
+    let checks = [lints(graph), tools(graph), engines(graph)].into_iter().flatten();
+    steps.extend(checks.map(|step| Step { tier: Tier::All, ..step }));
     steps.extend(long_tier(graph).into_iter().map(|step| Step { tier: Tier::Long, ..step }));
 
+    for step in steps.iter_mut().filter(|step| DEFERRED_TO_LONG.contains(&step.name.as_str())) {
+        step.tier = Tier::Long;
+    }
     steps.sort_by_key(|step| step.tier);
     steps
 }
@@ -200,12 +218,10 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .part_of(&["unmodified"]),
         step("runners", &["programs"], "--ignored runners:: java_race_ races::goroutines::")
             .evidence(Evidence::PassedTests(4)),
-        step(
-            "flaky",
-            &["programs"],
-            "--ignored ::runner_ --skip runners:: --skip _jest_ --skip _vitest_",
-        )
-        .evidence(Evidence::PassedTests(7)),
+        step("flaky", &["programs"], "--ignored ::runner_ --skip runners::")
+            .evidence(Evidence::PassedTests(10)),
+        step("agreement", &["programs"], "--ignored agreement::few_")
+            .evidence(Evidence::PassedTests(1)),
         step("api", &["compatibility"], "--ignored --nocapture api::")
             .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
             .part_of(&["semver"]),
@@ -252,7 +268,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
     let doc =
         format!("doc --quiet --no-deps --config {MADSIM} --target-dir target/sim {SIMULATED}");
     let third_party = format!(
-        "{OPTIMIZED} --test servers --test programs -- --ignored long_ --skip found_bugs::"
+        "{OPTIMIZED} --test servers --test programs -- --ignored long_ --skip found_bugs:: --skip ::long_runner_"
     );
     let package = "package --quiet --allow-dirty -p harness -p hooks -p programs";
 
@@ -306,7 +322,9 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("cpython", "programs", "cpython::"),
         ignored("suites", "programs", "suites::"),
         ignored("flaky-samples", "programs", "::sample_of_"),
-        ignored("flaky-runners", "programs", "::runner_jest_ ::runner_vitest_ _of_a_jvm_"),
+        ignored("flaky-runners", "programs", "::long_runner_ _of_a_jvm_"),
+        ignored("flaky-verdicts", "programs", "flaky::verdicts::"),
+        ignored("agreement-all", "programs", "agreement::all_").part_of(&["agreement"]),
         ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),

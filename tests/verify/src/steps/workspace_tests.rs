@@ -21,6 +21,18 @@ pub const MANUAL_TESTS: &str = "manual_";
 /// The tests that are ignored only to keep plain `cargo test` quick and quiet.
 const SLOW_TESTS: &str = "--ignored --skip campaign --skip chromium_ --skip scripts_pass_";
 
+/// The tests of `programs` that its own step leaves to `programs-rest`.
+const REST_OF_PROGRAMS: [&str; 8] = [
+    "front::applications::",
+    "front::background::",
+    "front::gdb::",
+    "front::images::",
+    "front::prefix_cache::",
+    "front::races::",
+    "front::start_up::",
+    "front::travel::",
+];
+
 /// The test programs that need no step of their name, because other steps select all their tests.
 const DIVIDED_TEST_PROGRAMS: [&str; 6] =
     ["source", "real_clients", "real_nodes", "samples", "servers", "verification"];
@@ -116,7 +128,10 @@ fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
 
 fn test_program(graph: &Graph, package: &Package, program: &Target) -> Step {
     let name = format!("test-{}", program.name.replace('_', "-"));
-    let filter = format!("--skip {MANUAL_TESTS}");
+    let mut filter = format!("--skip {MANUAL_TESTS}");
+    if program.name == "programs" {
+        filter.extend(REST_OF_PROGRAMS.map(|module| format!(" --skip {module}")));
+    }
     if package.membership == Membership::Default && program.is_tested {
         return quick(graph, &name, Lane::Tests, &program.name, &filter);
     }
@@ -139,10 +154,11 @@ fn samples(graph: &Graph) -> [Step; 4] {
     ]
 }
 
-fn slow_tests(graph: &Graph) -> [Step; 4] {
+fn slow_tests(graph: &Graph) -> [Step; 5] {
     let of_program = |name, program| filtered(graph, name, Lane::Tests, &[program], SLOW_TESTS);
     // To optimize the unit tests would take longer than to run them as they are.
     let unit_tests = format!("--lib -- {SLOW_TESTS}");
+    let rest = format!("{} --skip {MANUAL_TESTS}", REST_OF_PROGRAMS.join(" "));
     [
         Step::tests("slow-unit", Lane::Tests, &unit_tests, default_libraries(graph)).part_of(&[
             "unit",
@@ -153,5 +169,7 @@ fn slow_tests(graph: &Graph) -> [Step; 4] {
         Step::tests("doctest", Lane::Tests, "--doc", default_libraries(graph)),
         of_program("slow-harness", "harness").part_of(&["processes", "test-harness"]),
         of_program("slow-corpora", "corpora").part_of(&["processes", "test-corpora"]),
+        filtered(graph, "programs-rest", Lane::Tests, &["programs"], &rest)
+            .part_of(&["processes", "test-programs"]),
     ]
 }
