@@ -143,8 +143,13 @@ pub fn orrery(args: &[&str]) -> (Option<i32>, String, String) {
 /// Runs `orrery`, asserts that it exits with 1, and returns its standard error.
 pub fn refused(args: &[&str]) -> String {
     let (code, _, stderr) = orrery(args);
-    assert_eq!(code, Some(1), "{stderr}");
+    assert_eq!(code, Some(failure_code(args[0])), "{stderr}");
     stderr
+}
+
+/// Returns the code with which a subcommand of `orrery` exits after an error.
+pub fn failure_code(command: &str) -> i32 {
+    if matches!(command, "get" | "del") { 4 } else { 1 }
 }
 
 /// A running `orrery` process. Dropping it kills the process, fails the test if the process has panicked, and prints its

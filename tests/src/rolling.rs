@@ -32,7 +32,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Trial {
     /// The number of node restarts.
     pub rounds: usize,
-    /// The number of clients that write at QUORUM throughout.
+    /// The number of clients that write throughout.
     pub writers: usize,
     /// The number of records to preload.
     pub records: usize,
@@ -83,7 +83,7 @@ impl Progress {
     }
 }
 
-/// Runs `act` while clients write at QUORUM through these nodes. Each client cycles through `keys` keys of its own, with
+/// Runs `act` while clients write through these nodes. Each client cycles through `keys` keys of its own, with
 /// increasing values.
 pub fn with_writers(
     nodes: &[String],

@@ -53,7 +53,7 @@ enum Command {
     Dev(node::dev::DevArgs),
     /// Create a CA, and TLS certificates for nodes and clients.
     Certs(node::certs::CertsArgs),
-    /// Print the value of a key. Exits with 1 if the key does not exist.
+    /// Print the value of a key. Exits with 1 if the key does not exist, and with 4 on an error.
     Get {
         /// Key to read.
         key: OsString,
@@ -75,7 +75,7 @@ enum Command {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Delete a key. Exits with 1 if the key does not exist.
+    /// Delete a key. Exits with 1 if the key does not exist, and with 4 on an error.
     Del {
         /// Key to delete.
         key: OsString,
@@ -200,8 +200,8 @@ impl Command {
     }
 }
 
-/// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, 2 on invalid usage, and 3 after an
-/// import, an export or a restore that has left out keys.
+/// Runs the command line. Exits with 0 on success, 1 on failure or a missing key, 2 on invalid usage, 3 after an import,
+/// an export or a restore that has left out keys, and 4 if `get` or `del` fails.
 pub fn main() -> ExitCode {
     let (command, layers) = parse(std::env::args_os().collect());
     let wants_json = command.wants_json();
@@ -211,17 +211,22 @@ pub fn main() -> ExitCode {
         }
         _ => 1,
     };
+    let failed = match command {
+        Command::Get { .. } | Command::Del { .. } => client::KEY_UNKNOWN,
+        _ => 1,
+    };
+
     let code = match run(command, &layers) {
         Err(error) if wants_json => {
             // The exit code reports the failure even if the output cannot be written.
             let _ = client::print_line(&serde_json::json!({ "error": format!("{error:#}") }));
-            ExitCode::from(1)
+            ExitCode::from(failed)
         }
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(incomplete),
         Err(error) => {
             client::print_diagnostic(&format_args!("error: {error:#}"));
-            ExitCode::from(1)
+            ExitCode::from(failed)
         }
     };
     log::flush();

@@ -5,8 +5,8 @@ use std::{fs, io::Write as _};
 use redis::Commands as _;
 use tests::{
     cluster::{Cluster, ask},
-    process::eventually,
-    rings::{fill, wait_until_ready},
+    process::{eventually, refused},
+    rings::{self, fill, ring, wait_until_ready},
 };
 
 #[test]
@@ -81,6 +81,22 @@ fn founders_without_their_data_wait_for_the_one_that_has_it() {
         cluster.nodes[0].log().contains("requesting to join").then_some(())
     });
     assert_eq!(cluster.nodes[0].printed("ready "), None);
+}
+
+#[test]
+fn ring_wait_lets_no_rolling_restart_go_on_while_a_member_is_down() {
+    let mut cluster = Cluster::start_with_data(3, &[]);
+    cluster.nodes[2].kill();
+    eventually("n3 is down", || {
+        (ring(0, &cluster)?["members"][2]["seems"] == "down").then_some(())
+    });
+
+    let address = cluster.address(0).to_string();
+    let error = refused(&["ring", "--wait", "--timeout", "1", "--connect", &address]);
+    assert!(error.contains("no contact with n3"), "{error}");
+
+    cluster.nodes[2] = cluster.process(2);
+    rings::ask(&cluster, 0, &["ring", "--wait", "--timeout", "60"]);
 }
 
 #[test]

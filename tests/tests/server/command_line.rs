@@ -10,7 +10,7 @@ use redis::Commands as _;
 use rustix::process::Signal;
 use tests::{
     cluster::{Cluster, connect, consecutive_ports, local},
-    process::{Process, binary, eventually, orrery},
+    process::{Process, binary, eventually, failure_code, orrery},
     rings::{ask, fill, wait_until_ready},
 };
 
@@ -93,7 +93,7 @@ fn exit_codes_reflect_the_outcome() {
     assert_eq!(run(&["get", "", "--json"]), (Some(0), r#"{"key":"","value":""}"#.into()));
     assert_eq!(run(&["get", "none", "--json"]), (Some(1), r#"{"key":"none","value":null}"#.into()));
     let message = r#"{"error":"ERR the key has 51 characters, the limit is 50 (--max-key); nothing was done; `orrery limits` raises the limit"}"#;
-    assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(1), message.into()));
+    assert_eq!(run(&["get", &"k".repeat(51), "--json"]), (Some(4), message.into()));
     let (code, status) = run(&["status", "--json"]);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(
@@ -105,7 +105,7 @@ fn exit_codes_reflect_the_outcome() {
     assert_eq!(orrery(&["serve", "--unknown"]).0, Some(2));
     let unreachable = local(consecutive_ports(1)).to_string();
     let (code, _, message) = orrery(&["get", "a", "--connect", &unreachable]);
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(4));
     assert!(message.contains("is the node running?"), "{message}");
 }
 
@@ -347,7 +347,11 @@ fn error_replies_go_to_stderr_with_exit_code_1() {
     node.logs(&format!("waits for every node of --initial-cluster founders=\"{absent}\""));
     for command in [&["get", "a"][..], &["put", "a", "b"], &["del", "a"]] {
         let (code, out, message) = orrery(&[command, &["--connect", &client]].concat());
-        assert_eq!((code, out.as_str()), (Some(1), ""), "{command:?}: {message}");
+        assert_eq!(
+            (code, out.as_str()),
+            (Some(failure_code(command[0])), ""),
+            "{command:?}: {message}"
+        );
         assert!(message.starts_with("error: LOADING "), "{command:?}: {message}");
     }
 }
@@ -361,7 +365,7 @@ fn closed_stderr_does_not_cause_a_panic() {
         .args(["get", "a", "--connect", &unreachable])
         .stderr(errors)
         .status();
-    assert_eq!(status.unwrap().code(), Some(1));
+    assert_eq!(status.unwrap().code(), Some(4));
 }
 
 #[test]
@@ -439,7 +443,7 @@ fn reply_timeout_has_an_option_that_its_error_names() {
     ] {
         let (code, _, message) =
             orrery(&[command, &["--connect", &address, given, "50ms"]].concat());
-        assert_eq!(code, Some(1), "{command:?}: {message}");
+        assert_eq!(code, Some(failure_code(command[0])), "{command:?}: {message}");
         assert!(message.contains(&format!(" 0.05 s ({named})")), "{command:?}: {message}");
     }
 }

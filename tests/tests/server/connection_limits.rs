@@ -129,7 +129,7 @@ fn file_limit_rejects_clients_but_admits_operators_and_peers() {
     let (code, _, stderr) = orrery(&["ring", "--connect", &at]);
     assert_eq!(code, Some(0), "{stderr}");
     let (code, _, stderr) = orrery(&["get", "k", "--connect", &at]);
-    assert_eq!(code, Some(1));
+    assert_eq!(code, Some(4));
     assert!(stderr.contains("max number of clients reached"), "{stderr}");
     // So does a peer.
     let client = local(port + 1).to_string();

@@ -8,7 +8,7 @@ use std::{
 
 use kv::core::env::Failure;
 use serde_json::{Value, json};
-use tests::process::orrery;
+use tests::process::{failure_code, orrery};
 
 /// Starts a node that sends the encoded reply of each command name, and returns its address.
 fn mock_node(replies: Vec<(&'static str, String)>) -> String {
@@ -95,7 +95,7 @@ fn timeout_advice_names_only_what_the_command_line_can_do() {
     ] {
         let (code, output, errors) = orrery(&[command, &["--connect", &address]].concat());
         let message = output + &errors;
-        assert_eq!(code, Some(1), "{message}");
+        assert_eq!(code, Some(failure_code(command[0])), "{message}");
         assert!(message.contains("TIMEOUT too few replicas responded in time; "), "{message}");
         assert!(message.contains(advice), "{message}");
         for name in ["GETEX", "UNLINK", "SET", "MULTI"] {

@@ -336,7 +336,7 @@ fn single_node_keeps_its_records_at_every_durability_level() {
 }
 
 #[test]
-fn single_node_logs_why_it_ignores_a_new_initial_cluster() {
+fn single_node_refuses_the_options_of_another_cluster() {
     let data = tempfile::tempdir().unwrap();
     let path = data.path().display().to_string();
     let port = consecutive_ports(1);
@@ -356,9 +356,16 @@ fn single_node_logs_why_it_ignores_a_new_initial_cluster() {
     let (code, found, message) = orrery(&["check", &path, "--json"]);
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((code, &found["values"]), (Some(0), &1.into()), "{found}{message}");
-    let mut node = start(&["--initial-cluster", &format!("{peer},127.0.0.1:1")]);
-    node.logs("staying a cluster of one node=n1");
+
+    let other = local(port + 10_001).to_string();
+    for flags in [["--initial-cluster", &format!("{peer},{other}")], ["--join", &other]] {
+        let mut node = start(&flags);
+        assert_eq!(node.wait().code(), Some(1));
+        node.logs("it holds a cluster of this node alone");
+    }
+    let mut node = start(&[]);
     assert_eq!(wait_until_ready(&mut node), "n1");
+    assert_eq!(connect(local(port)).get::<_, String>("key").unwrap(), "value");
 }
 
 #[test]

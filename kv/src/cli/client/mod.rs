@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use serde_json::{Map, Number, Value, json};
 
 pub use self::connection::{AccessDenied, Connection, OptionNames};
@@ -27,6 +27,9 @@ use crate::{core::types::MAX_VALUE_BYTES, log, resp::codec::reply_parser::RespVa
 
 /// How often a non-blocking standard stream is polled.
 const STREAM_POLL: Duration = Duration::from_millis(5);
+
+/// The exit code of a `get` or a `del` that fails. A script must not take an outage for a missing key, which gives 1.
+pub const KEY_UNKNOWN: u8 = 4;
 
 /// Connects, and sets the consistency level if one was given.
 fn open(args: &ClientArgs) -> Result<Connection> {
@@ -74,7 +77,7 @@ pub fn get(args: &ClientArgs, key: &[u8], raw: bool) -> Result<bool> {
             }
             Ok(false)
         }
-        other => report_failure(args, other, Attempt::Get),
+        other => Err(failure(other, Attempt::Get)),
     }
 }
 
@@ -150,7 +153,7 @@ pub fn put(
             show(args, &text, json!({ "key": JsonBytes::new(key), "written": true }))?;
             Ok(true)
         }
-        other => report_failure(args, other, Attempt::Put),
+        other => Err(failure(other, Attempt::Put)),
     }
 }
 
@@ -162,7 +165,7 @@ pub fn delete(args: &ClientArgs, key: &[u8]) -> Result<bool> {
             show(args, text, json!({ "key": JsonBytes::new(key), "deleted": count > 0 }))?;
             Ok(count > 0)
         }
-        other => report_failure(args, other, Attempt::Delete),
+        other => Err(failure(other, Attempt::Delete)),
     }
 }
 
@@ -181,7 +184,7 @@ pub fn status(args: &ClientArgs, watch: bool) -> Result<bool> {
                 }
                 Ok(true)
             }
-            other => report_failure(args, other, Attempt::Other),
+            other => Err(failure(other, Attempt::Other)),
         };
     }
     // Exit immediately, even while waiting for an unresponsive node.
@@ -311,17 +314,12 @@ pub fn print_diagnostic(line: &dyn Display) {
     log::print_stderr(&log::Escaped(line).to_string());
 }
 
-fn report_failure(args: &ClientArgs, answer: RespValue, attempt: Attempt) -> Result<bool> {
-    let error = match answer {
+/// Returns the error for a reply that a command did not expect.
+fn failure(answer: RespValue, attempt: Attempt) -> anyhow::Error {
+    anyhow!(match answer {
         RespValue::Error(error) => advice::adapt(&error, attempt),
         other => error_message(other),
-    };
-    if args.json {
-        print_line(&json!({ "error": error }))?;
-    } else {
-        print_diagnostic(&format_args!("error: {error}"));
-    }
-    Ok(false)
+    })
 }
 
 /// Returns the error message for an error reply, or for a reply of an unexpected type.

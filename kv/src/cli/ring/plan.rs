@@ -29,8 +29,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 pub struct RingArgs {
     #[command(subcommand)]
     command: Option<RingCommand>,
-    /// Wait until the node is ready, no membership change is in progress, and the node has all its records. Use this
-    /// between the steps of a rolling restart.
+    /// Wait until every member is alive, no membership change is in progress, and the node is ready and has all its
+    /// records. Use this between the steps of a rolling restart.
     #[arg(long)]
     wait: bool,
     /// Wait like --wait, and exit with 1 after this long [default with --wait: 10m]

@@ -71,6 +71,11 @@ impl MemberView {
         self.seems.as_deref() == Some("down")
     }
 
+    /// Returns whether the node has recent evidence that this member runs. It does not monitor itself.
+    fn is_alive(&self) -> bool {
+        matches!(self.seems.as_deref(), Some("alive") | None)
+    }
+
     /// Returns whether its share is off by more than 10 %.
     pub(super) fn is_uneven(&self) -> bool {
         self.entitled_slots.is_some_and(|due| 10 * due.abs_diff(self.slots) > due.max(10))
@@ -161,15 +166,16 @@ impl View {
         self.not_ready = unhealthy.map(|health| format!("not serving: {health}"));
     }
 
-    /// Returns whether no change is in progress and the node is an active, ready member with nothing to pull, hand
-    /// over or repair. A node that is not serving may have a stale ring and be about to rejoin.
+    /// Returns whether another member may be stopped: all are alive, no change is in progress, and the node is an active,
+    /// ready member with nothing to pull, hand over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
         let is_active = |member: &MemberView| member.id == self.node && member.state == "Active";
         let is_member = self.members.iter().any(is_active);
         let moves_nothing = self.slots_to_pull + self.slots_to_hand_over == 0;
         let is_final = !self.joint && !self.awaits_zones;
         let is_ready = self.serves && self.ready != Some(false);
-        is_member && is_ready && is_final && moves_nothing && !self.is_behind()
+        let are_all_alive = self.members.iter().all(MemberView::is_alive);
+        is_member && is_ready && is_final && are_all_alive && moves_nothing && !self.is_behind()
     }
 
     /// Returns whether the node may lack records that its peers have.
@@ -312,6 +318,10 @@ impl View {
             details.map(|m| format!("{} {}", m.id, m.state.to_lowercase())).collect();
         if !self.members.iter().any(|member| member.id == *node) {
             details.push(format!("{node} is not a member"));
+        }
+        let silent = self.ids(|member| !member.is_alive());
+        if !silent.is_empty() {
+            details.push(format!("no contact with {silent}"));
         }
         if self.awaits_zones {
             details.push("zones and weights apply once all members are connected".into());

@@ -199,6 +199,11 @@ impl Ring {
         RingValue { cluster, ..self.value }.try_into()
     }
 
+    /// Returns whether the cluster was formed by one member, and no other has ever joined it.
+    pub(crate) fn has_always_had_one_member(&self) -> bool {
+        self.value.next_id == NodeId(2)
+    }
+
     /// Creates the ring of the next epoch, with these members. They keep their zones and weights.
     pub fn next(&self, members: BTreeMap<NodeId, Member>) -> Result<Self, RingError> {
         self.successor(members, self.value.sections.clone())

@@ -231,21 +231,21 @@ fn check_member(
         return Ok(());
     };
 
+    // Clients would take this node for a member of the other cluster, and find none of its data.
+    let (Start::Form { members, .. } | Start::Join { members }) = &settings.start;
+    let names_others = members.iter().any(|address| *address != settings.advertise_peer);
+    ensure!(
+        !(names_others && ring.has_always_had_one_member()),
+        "the data directory contradicts the options: it holds a cluster of this node alone, but --initial-cluster or --join \
+         names other nodes; nothing was changed. To be one of their members, start with an empty directory (--data). To \
+         continue alone, omit those options"
+    );
+
     if member.address != settings.advertise_peer {
         warn!(node = %me, from = member.address, to = settings.advertise_peer, "peer address has changed");
     }
     record_owner(&open_journal.dir, &settings.advertise_peer);
     info!(node = %me, "restarting as the same member");
-
-    let (Start::Form { members, .. } | Start::Join { members }) = &settings.start;
-    let names_others = members.iter().any(|address| *address != settings.advertise_peer);
-    if ring.members().len() == 1 && names_others {
-        warn!(
-            node = %me,
-            hint = "they apply only to a first start; `orrery join ADDRESS` moves an empty node to another cluster",
-            "ignoring --initial-cluster and --join; staying a cluster of one"
-        );
-    }
     Ok(())
 }
 
