@@ -22,6 +22,7 @@ pub const V0_1_2: Release = Release { commit: "c9aa626", version: "0.1.2" };
 pub const V0_2_0: Release = Release { commit: "7922b694", version: "0.2.0" };
 pub const V0_2_1: Release = Release { commit: "e91573da", version: "0.2.1" };
 pub const V0_2_2: Release = Release { commit: "56c93570", version: "0.2.2" };
+pub const V0_3_0: Release = Release { commit: "a3a5e919", version: "0.3.0" };
 pub const RELEASES: [Release; 6] = [V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2];
 
 /// A crate whose API is released.

@@ -1,5 +1,6 @@
 //! A rolling upgrade from each release, a rollback, and `orrery upgrade` where it is needed, while clients write.
 
+mod changelog;
 mod counters;
 mod founders;
 mod simulated;
@@ -20,7 +21,7 @@ use tests::{
 
 use self::counters::Counters;
 use crate::{
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2},
+    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2, V0_3_0},
     released_data::backup_lines,
 };
 
@@ -335,4 +336,10 @@ fn rolling_upgrade_from_e91573da_and_rollback_keep_writes_zones_weights_and_limi
 #[ignore = "builds a release; run by `cargo verify --long`"]
 fn rolling_upgrade_from_56c93570_and_rollback_keep_writes_zones_weights_and_limits() {
     roll_with_zones(V0_2_2);
+}
+
+#[test]
+#[ignore = "builds a release; run by `cargo verify --long`"]
+fn rolling_upgrade_from_a3a5e919_and_rollback_keep_writes_zones_weights_and_limits() {
+    roll_with_zones(V0_3_0);
 }
