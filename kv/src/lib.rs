@@ -80,8 +80,6 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-#[macro_use]
-mod aliases;
 #[doc(hidden)]
 #[macro_use]
 pub mod knobs;
@@ -117,5 +115,3 @@ pub mod simnet;
 #[cfg(all(feature = "server", not(madsim)))]
 mod tls;
 pub mod wire;
-
-released_names!(crate);

@@ -15,9 +15,19 @@ use crate::core::{
     types::{NodeId, is_address},
 };
 
-/// The base version of the peer protocol, which every release speaks and this module encodes. Links negotiate newer
-/// versions in their handshake.
-pub const PROTOCOL: u16 = 16;
+/// The version of the peer protocol that this release speaks.
+///
+/// | Version | Adds |
+/// | --- | --- |
+/// | 24 | Version queries: the first phase of LINEARIZABLE writes, in batches |
+pub const NEWEST_PROTOCOL: u16 = 24;
+/// The version of the previous release, which is the oldest that this one speaks.
+pub const OLDEST_PROTOCOL: u16 = 23;
+/// The version in the greeting of a founder's probe. The previous release sends and expects it there.
+pub const PROBE_PROTOCOL: u16 = 16;
+/// The remedy for a node that speaks a version below [`OLDEST_PROTOCOL`].
+const TOO_OLD: &str =
+    "releases before 0.2.2 cannot be in a cluster with this one; upgrade every node to 0.3.0 first";
 /// The maximum frame length, in bytes. A ring of 200 members fits easily.
 pub const MAX_FRAME: usize = 4 * 1024 * 1024;
 /// The maximum length of a handshake frame, in bytes. It bounds the memory that an unknown peer can make this node
@@ -38,7 +48,7 @@ const MAGIC: [u8; 4] = *b"ORRY";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Greeting {
     magic: [u8; 4],
-    /// The sender's [`PROTOCOL`].
+    /// The version in which the sender wants to continue.
     pub protocol: u16,
     /// The purpose of the connection.
     pub purpose: Purpose,
@@ -56,9 +66,9 @@ pub enum Purpose {
 }
 
 impl Greeting {
-    /// Creates a handshake request of version [`PROTOCOL`].
-    pub fn new(purpose: Purpose) -> Self {
-        Self { magic: MAGIC, protocol: PROTOCOL, purpose }
+    /// Creates a handshake request.
+    pub fn new(protocol: u16, purpose: Purpose) -> Self {
+        Self { magic: MAGIC, protocol, purpose }
     }
 }
 
@@ -154,6 +164,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::NotOrrery => f.write_str("the remote end does not speak Orrery's peer protocol"),
+            Refusal::Protocol(..OLDEST_PROTOCOL) => f.write_str(TOO_OLD),
             Refusal::Protocol(ours) => {
                 write!(
                     f,
@@ -163,8 +174,7 @@ impl fmt::Display for Refusal {
             Refusal::Cluster(ours) => write!(
                 f,
                 "the nodes belong to different clusters (the rejecting node's is {ours}); --initial-cluster, \
-                 --cluster-name, --replication, --max-key and --max-value must be the same on all initial members, \
-                 and so must the release if they are more than --replication plus one \
+                 --cluster-name, --replication, --max-key and --max-value must be the same on all initial members \
                  (a data directory keeps the values of its first start, so use an empty one to change them); to join \
                  a running cluster, use --join"
             ),
@@ -267,27 +277,28 @@ pub fn decode<T: Serialize + DeserializeOwned>(frame: &[u8]) -> Result<T, WireEr
     Ok(canonical::decode(frame)?)
 }
 
-/// Returns the protocol version of a handshake request. Every version begins with the same two fields.
-pub(crate) fn version_of(frame: &[u8]) -> Result<u16, Refusal> {
-    match canonical::take::<([u8; 4], u16)>(frame) {
-        Ok(((MAGIC, version), _)) => Ok(version),
-        Ok(_) | Err(_) => Err(Refusal::NotOrrery),
+/// Decodes the start of a handshake request, and returns the rest of the frame, which depends on the purpose. Every
+/// version begins with the magic bytes and its number.
+pub fn decode_greeting(frame: &[u8]) -> Result<(Greeting, &[u8]), Refusal> {
+    let Ok(((MAGIC, version), _)) = canonical::take::<([u8; 4], u16)>(frame) else {
+        return Err(Refusal::NotOrrery);
+    };
+    if version > NEWEST_PROTOCOL {
+        return Err(Refusal::Protocol(NEWEST_PROTOCOL));
     }
-}
 
-/// Decodes a handshake request of version [`PROTOCOL`]. The magic bytes and the version are checked first.
-pub fn decode_greeting(frame: &[u8]) -> Result<Greeting, Refusal> {
-    if version_of(frame)? != PROTOCOL {
-        return Err(Refusal::Protocol(PROTOCOL));
+    let (greeting, rest) = canonical::take::<Greeting>(frame).map_err(|_| Refusal::NotOrrery)?;
+    if version < OLDEST_PROTOCOL && !matches!(greeting.purpose, Purpose::Form(_)) {
+        // Unlike `Refusal::Protocol`, this has a text, which the sender's release prints.
+        return Err(Refusal::Address(TOO_OLD.into()));
     }
-    let greeting: Greeting = canonical::decode(frame).map_err(|_| Refusal::NotOrrery)?;
     greeting.purpose.check_addresses()?;
-    Ok(greeting)
+    Ok((greeting, rest))
 }
 
 impl Purpose {
     /// Checks the addresses that the ring and clients will be given.
-    pub(crate) fn check_addresses(&self) -> Result<(), Refusal> {
+    fn check_addresses(&self) -> Result<(), Refusal> {
         let (address, client) = match self {
             Purpose::Link(Hello { address, client, .. })
             | Purpose::Join(Join { address, client, .. }) => (address, client),
@@ -382,14 +393,14 @@ mod tests {
         };
         let join = Join { cluster: None, address, client: "c:1".into(), instance: 3 };
         for purpose in [Purpose::Link(hello), Purpose::Join(join)] {
-            let greeting = Greeting::new(purpose);
+            let greeting = Greeting::new(NEWEST_PROTOCOL, purpose);
             let mut bytes = Vec::new();
             encode(&greeting, &mut bytes);
             let (content, _) = frame(&bytes).unwrap().unwrap();
-            assert_eq!(decode_greeting(content), Ok(greeting.clone()));
-            let other = Greeting { protocol: PROTOCOL + 1, ..greeting };
+            assert_eq!(decode_greeting(content), Ok((greeting.clone(), &[][..])));
+            let other = Greeting { protocol: NEWEST_PROTOCOL + 1, ..greeting };
             let bytes = postcard::to_stdvec(&other).unwrap();
-            assert_eq!(decode_greeting(&bytes), Err(Refusal::Protocol(PROTOCOL)));
+            assert_eq!(decode_greeting(&bytes), Err(Refusal::Protocol(NEWEST_PROTOCOL)));
         }
         assert_eq!(decode_greeting(b"GET / HTTP/1.1"), Err(Refusal::NotOrrery));
         let long = || "h".repeat(MAX_ADDRESS + 1);
@@ -397,7 +408,8 @@ mod tests {
             [(long(), "c:1".into()), ("h:1".into(), long()), ("h:1".into(), "c".into())]
         {
             let join = Join { cluster: None, address, client, instance: 3 };
-            let bytes = postcard::to_stdvec(&Greeting::new(Purpose::Join(join))).unwrap();
+            let bytes =
+                postcard::to_stdvec(&Greeting::new(NEWEST_PROTOCOL, Purpose::Join(join))).unwrap();
             assert!(matches!(decode_greeting(&bytes), Err(Refusal::Address(_))));
         }
     }
@@ -414,7 +426,7 @@ mod tests {
 
     /// Returns a frame of each kind, with a function that checks whether it decodes.
     fn frames() -> Vec<(&'static str, Vec<u8>, IsAccepted)> {
-        let greeting = |frame: &[u8]| decode_greeting(frame).is_ok();
+        let greeting = |frame: &[u8]| matches!(decode_greeting(frame), Ok((_, [])));
         let welcome = |frame: &[u8]| decode::<Welcome>(frame).is_ok();
         let messages = |frame: &[u8]| messages(frame).is_ok();
         let address = "h1:1".to_string();
@@ -429,7 +441,8 @@ mod tests {
         });
         let join =
             Purpose::Join(Join { cluster: None, address, client: "c1:2".into(), instance: 300 });
-        let greeting_frame = |purpose| content(|out| encode(&Greeting::new(purpose), out));
+        let greeting_frame =
+            |purpose| content(|out| encode(&Greeting::new(NEWEST_PROTOCOL, purpose), out));
         let welcome_frame = |answer: Welcome| content(|out| encode(&answer, out));
         let messages_frame = |sent: &[Message]| {
             let sealed = content(|out| encode_messages(sent, out));
@@ -448,7 +461,7 @@ mod tests {
             ("some messages", messages_frame(&[message(1), message(300)]), messages),
             ("a ring", body_frame(TopologyBody::Ring(ring.clone()).into()), messages),
             ("a proposal", body_frame(Paxos::Accept { ballot, ring }.into()), messages),
-            ("gossip", body_frame(Body::Gossip(vec![1, 2, 3])), messages),
+            ("gossip", body_frame(Body::Swim(vec![1, 2, 3])), messages),
         ]
     }
 

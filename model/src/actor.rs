@@ -145,7 +145,7 @@ impl State {
             Event::Timer(Alarm::Topology(timer)) => {
                 self.topology.handle(TopologyInput::Timer(timer), env);
             }
-            Event::Timer(Alarm::Detector) => {}
+            Event::Timer(Alarm::Detector | Alarm::Registers | Alarm::Batches) => {}
             Event::Message(from, message) => self.receive(from, message, env),
         }
     }
@@ -167,6 +167,10 @@ impl State {
             Body::Topology(body) => {
                 let message = Message { epoch, body };
                 self.topology.handle(TopologyInput::Message(from, message), env);
+            }
+            // The version query of a large value travels in a batch, even if it is alone.
+            Body::Batch(_) | Body::BatchAck(_) => {
+                self.shard.handle_batches(&[(from, Message { epoch, body })], env);
             }
             // Models have no failure detector, because it is advisory and no guarantee depends on it.
             _ => {}
@@ -410,5 +414,3 @@ impl Actor for Node {
         self.step(state.to_mut(), Event::Timer(*alarm), out);
     }
 }
-
-released_names!(actor);

@@ -4,9 +4,6 @@
 //! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`], so no protocol
 //! logic is duplicated. [`world`] defines the possible actions, and [`models`] defines the models.
 
-#[macro_use]
-mod aliases;
-
 pub mod actor;
 #[doc(hidden)]
 pub mod conditional;
@@ -60,5 +57,3 @@ pub fn all() -> Vec<world::ClusterModel> {
         models::ring_change::zones(),
     ]
 }
-
-released_names!(crate);

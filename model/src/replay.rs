@@ -221,5 +221,3 @@ fn scenario_action(request: &Request) -> scenario::Action {
         Request::Restore { .. } => unreachable!("no model restores a backup"),
     }
 }
-
-released_names!(replay);

@@ -424,5 +424,3 @@ pub fn tamper_with_clock(trace: &mut [TraceStep]) -> bool {
     }
     false
 }
-
-released_names!(trace);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use harness::{
     Violation,
     low_level::{
-        property::{HasProperties, Property as Properties, judge},
+        property::{HasProperties, Property as Properties, check_properties},
         tally::Tally,
         world::World,
     },
@@ -131,7 +131,7 @@ impl HasProperties for Store {
         history: &[Done],
         tally: &mut Tally,
     ) -> Option<Violation> {
-        judge::<_, Guarantee>(&(evidence, history), tally)
+        check_properties::<_, Guarantee>(&(evidence, history), tally)
     }
 
     fn held(world: &World<Self>, operator: &StoreOperator, key: &str) -> Vec<(u32, Held)> {

@@ -7,9 +7,6 @@
 //! `cargo sim` builds with `--cfg madsim`, which replaces the process's clocks and random numbers. Without that flag the
 //! node simulation ignores knobs and probes, and the full-server simulation ([`servers`]) is unavailable.
 
-#[macro_use]
-mod aliases;
-
 pub mod adapter;
 #[doc(hidden)]
 pub mod checklist;
@@ -37,5 +34,3 @@ pub mod watchdog;
 #[cfg(not(fuzzing))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-released_names!(crate);

@@ -290,5 +290,3 @@ pub fn write_until_stuck(mut stream: &TcpStream, bytes: &[u8]) -> usize {
     }
     written
 }
-
-released_names!(cluster);

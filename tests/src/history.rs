@@ -59,8 +59,6 @@ impl History {
     }
 }
 
-released_names!(history);
-
 #[cfg(test)]
 mod tests {
     use super::*;

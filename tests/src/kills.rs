@@ -123,5 +123,3 @@ pub fn missing(cluster: &Cluster, keys: &[Written]) -> Vec<String> {
     let results = (0..).zip(keys).map(|(n, key): (u16, _)| key.verify(cluster, n % cluster.size()));
     results.filter_map(Result::err).collect()
 }
-
-released_names!(kills);

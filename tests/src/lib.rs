@@ -7,9 +7,6 @@
     reason = "the test runner captures the output"
 )]
 
-#[macro_use]
-mod aliases;
-
 mod cargo;
 pub mod cluster;
 pub mod damage;

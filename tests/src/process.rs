@@ -353,5 +353,3 @@ impl Drop for Process {
         }
     }
 }
-
-released_names!(process);

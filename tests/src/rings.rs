@@ -78,8 +78,6 @@ pub fn assert_filled(connection: &mut Connection, count: usize) {
     }
 }
 
-released_names!(rings);
-
 /// Returns the value of a field of a node's INFO.
 pub fn info_field(cluster: &Cluster, node: u16, name: &str) -> String {
     let info: String = redis::cmd("INFO").query(&mut cluster.connect(node)).unwrap();

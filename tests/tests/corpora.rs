@@ -201,7 +201,9 @@ fn seeds() -> Vec<(&'static str, Vec<u8>)> {
     let from = NodeId(1);
     let to = NodeId(2);
     let hello = Hello { cluster, from, to, instance: 3, address, client: "c:1".into() };
-    let hello = frame_payload(|out| wire::encode(&Greeting::new(Purpose::Link(hello)), out));
+    let hello = frame_payload(|out| {
+        wire::encode(&Greeting::new(wire::NEWEST_PROTOCOL, Purpose::Link(hello)), out)
+    });
     let message_payload = |body| message_payload(&[Message { epoch: Epoch(1), body }]);
     let op = OpId { shard: 2, sequence: 1 };
     let key = Key::trusted("a");
@@ -260,13 +262,11 @@ fn check_wire_mutations(masks: &[u8]) {
     let to = NodeId(2);
     let hello =
         Hello { cluster, from, to, instance: 3, address: address.clone(), client: "c:1".into() };
-    let hello = Greeting::new(Purpose::Link(hello));
-    let join = Greeting::new(Purpose::Join(Join {
-        cluster: None,
-        address,
-        client: "c:1".into(),
-        instance: 3,
-    }));
+    let hello = Greeting::new(wire::NEWEST_PROTOCOL, Purpose::Link(hello));
+    let join = Greeting::new(
+        wire::NEWEST_PROTOCOL,
+        Purpose::Join(Join { cluster: None, address, client: "c:1".into(), instance: 3 }),
+    );
     let messages = messages();
     let encodings = [
         frame_payload(|out| wire::encode(&hello, out)),
@@ -274,8 +274,8 @@ fn check_wire_mutations(masks: &[u8]) {
         message_payload(&messages),
         frame_payload(|out| wire::encode(&join, out)),
     ];
-    assert_eq!(wire::decode_greeting(&encodings[0]).unwrap(), hello);
-    assert_eq!(wire::decode_greeting(&encodings[3]).unwrap(), join);
+    assert_eq!(wire::decode_greeting(&encodings[0]).unwrap().0, hello);
+    assert_eq!(wire::decode_greeting(&encodings[3]).unwrap().0, join);
     assert_eq!(wire::decode::<Ring>(&encodings[1]).unwrap(), ring());
     assert_eq!(wire::messages(&encodings[2]).unwrap(), messages);
     for bytes in encodings {

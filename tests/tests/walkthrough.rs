@@ -499,7 +499,6 @@ const BENCHMARKS: &[Entry] = &[
         .with("--keys 2000 --lacking 2000 --binary {orrery}", DEBUG),
     shown("cargo run --release -p kv --example bench -- ring").with("--rounds 1", DEBUG),
     shown("cargo run --release -p kv --example bench -- --help").with("", "reuses the test build"),
-    shown("cargo run --release -p kv --example ring_speed").with("--rounds 1", DEBUG),
 ];
 
 /// The documented commands that have no entry.
@@ -889,8 +888,6 @@ fn command(words: &[String]) -> Command {
     for name in ["RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS"] {
         command.env_remove(name);
     }
-    // A benchmark alias runs cargo. Selecting the entire workspace makes cargo reuse the test build.
-    command.env("ORRERY_BENCH_MANIFEST", tests::documents::root().join("Cargo.toml"));
     if words[0] == "example" {
         command.env("CARGO_BUILD_BUILD_DIR", tests::documents::root().join("target"));
     }

@@ -132,14 +132,11 @@ enum Command {
         #[command(flatten)]
         change: ChangeArgs,
     },
-    /// Assign zones and weights, and even out the members' shares, while the cluster serves. Every member must run this
-    /// release, and none can be rolled back afterwards.
+    /// Assign zones and weights, and even out the members' shares, while the cluster serves.
     Rebalance(ring::rebalance::RebalanceArgs),
-    /// Raise the cluster's limits on keys and values. Every member must run this release, and none can be rolled back
-    /// afterwards.
+    /// Raise the cluster's limits on keys and values.
     Limits(ring::limits::LimitsArgs),
-    /// Enable conditional writes in a cluster that an earlier release formed. Every member must run this release, and
-    /// none can be rolled back afterwards.
+    /// Wait until a cluster that release 0.1.0 formed has enabled conditional writes.
     Upgrade {
         #[command(flatten)]
         change: ChangeArgs,
@@ -299,5 +296,3 @@ fn lenient(command: clap::Command) -> clap::Command {
     };
     command.mut_args(allow).mut_subcommands(lenient)
 }
-
-released_names!(cli);

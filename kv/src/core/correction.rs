@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::{
-    compat::{ItemTag, JournalItem},
     elapsed::SLOWDOWN,
+    env::EncodedItem,
     env::Entry,
     time::{Deadline, Micros, Timestamp},
 };
@@ -56,12 +56,12 @@ impl Correction {
 
     /// Encodes a correction for the journal. `None` records that the lead has ended.
     pub(crate) fn to_entry(correction: Option<Self>) -> Entry {
-        Entry::tagged(ItemTag::Correction, &correction)
+        Entry::Correction(EncodedItem::new(&correction))
     }
 
     /// Returns the correction of an entry, unless that is of another kind or records the end of a lead.
     pub(crate) fn from_entry(entry: &Entry) -> Option<Self> {
-        let JournalItem::Correction(content) = entry.item() else { return None };
+        let Entry::Correction(content) = entry else { return None };
         content.decode().flatten()
     }
 }

@@ -4,7 +4,6 @@
 pub mod canonical;
 pub mod clock;
 mod clock_votes;
-pub mod compat;
 // Public for the models only. It is not part of the stable API.
 #[doc(hidden)]
 pub mod conditional;
@@ -25,5 +24,3 @@ pub(crate) mod tests;
 pub mod time;
 pub mod topology;
 pub mod types;
-
-released_names!(core);

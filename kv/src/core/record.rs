@@ -236,8 +236,6 @@ pub fn scan_position(key: &[u8]) -> u32 {
     (xxh3_64(key) >> 32) as u32
 }
 
-released_names!(core::record);
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

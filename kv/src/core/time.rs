@@ -168,5 +168,3 @@ impl fmt::Display for Seconds {
         }
     }
 }
-
-released_names!(core::time);

@@ -105,5 +105,3 @@ fn check_open_files_outlive_names(disk: &impl Disk) {
     assert_eq!(content(&next), b"", "the name refers to a new file");
     disk.remove("new").expect("remove");
 }
-
-released_names!(journal::contract);

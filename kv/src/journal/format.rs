@@ -21,18 +21,14 @@
 
 use crc32c::{crc32c, crc32c_append};
 
-use crate::core::{canonical, env::Entry, record::Version, ring::Ring, types::Limits};
+use crate::core::{canonical, env::Entry, record::Version, types::Limits};
 
 /// The page size in bytes: the unit in which disks write, or a multiple of it.
 pub const PAGE: usize = 4096;
-/// The newest format version. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
+/// The format version that is written. All earlier versions are readable: 1 lacks hints and tombstone purges, 2 lacks the key
 /// and value limits at the end of a ring, 3 lacks expiry times, 4 lacks registers and versions with a step, and 5
 /// lacks zones, weights and raised limits.
 pub const VERSION: u32 = 6;
-/// The version that is written until a ring is [extended](Ring::is_extended).
-const CONDITIONAL_VERSION: u32 = 5;
-/// The version that is written until a ring enables conditional writes, so that the node can be rolled back until then.
-pub(super) const BASE_VERSION: u32 = 4;
 
 const SEGMENT_MAGIC: [u8; 16] = *b"orrery journal\n\0";
 const BATCH_MAGIC: u32 = 0x7961_426f;
@@ -133,25 +129,6 @@ impl Pending {
     /// Returns the metadata entries, each with its on-disk size in bytes.
     pub fn sized_states(&self) -> impl Iterator<Item = (&Entry, usize)> {
         self.states.iter().zip(self.state_sizes.iter().copied())
-    }
-
-    /// Returns the format version that the entries need.
-    pub(super) fn version(&self) -> u32 {
-        let rings = self.states.iter().filter_map(|entry| match entry {
-            Entry::Acceptor(_, acceptor) => acceptor.accepted.as_ref().map(|(_, ring)| &**ring),
-            Entry::Ring(ring) => Some(ring),
-            _ => None,
-        });
-        let version = |ring: &Ring| {
-            if ring.is_extended() {
-                VERSION
-            } else if ring.has_conditional_writes() {
-                CONDITIONAL_VERSION
-            } else {
-                BASE_VERSION
-            }
-        };
-        rings.map(version).fold(BASE_VERSION, u32::max)
     }
 
     /// Returns the number of entries.
@@ -444,8 +421,6 @@ impl Fields<'_> {
     }
 }
 
-released_names!(journal::format);
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -488,7 +463,7 @@ mod tests {
             Entry::Ring(ring),
             Entry::Acceptor(Epoch(3), Acceptor::default()),
             Entry::Hint(NodeId(2), key.clone(), Hint::Held(version)),
-            Entry::HintsOver(NodeId(2), vec![key]),
+            Entry::HintsDropped(NodeId(2), vec![key]),
         ];
         for entry in all {
             let mut pending = Pending::default();

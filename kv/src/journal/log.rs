@@ -6,7 +6,7 @@ use super::{
     corruption::number_of,
     disk::{Disk, DiskFile},
     error::{AtPlace as _, Error, Place},
-    format::{BASE_VERSION, BatchHead, PAGE, Pending, pages, size_of, write_batch},
+    format::{BatchHead, PAGE, Pending, VERSION, pages, size_of, write_batch},
     mark::{self, Mark},
     metadata::Metadata,
     scan::{Scan, Segment, scan},
@@ -69,8 +69,6 @@ pub struct Log<D: Disk> {
     pub(super) settings: Settings,
     pub(super) directory_id: u64,
     opening: u64,
-    /// The format version of new segments.
-    pub(super) version: u32,
     /// In batch order. The last one is being written.
     pub(super) used: VecDeque<UsedSegment<D::File>>,
     pub(super) free: Vec<Segment<D::File>>,
@@ -148,11 +146,6 @@ impl<D: Disk> Log<D> {
             settings,
             directory_id,
             opening: scan.opening + 1,
-            version: scan
-                .segments
-                .values()
-                .filter_map(|segment| segment.version)
-                .fold(BASE_VERSION, u32::max),
             used: VecDeque::new(),
             free: Vec::new(),
             partial: None,
@@ -194,7 +187,7 @@ impl<D: Disk> Log<D> {
             }
             self.page = u64::from(head.page) + pages(head.length);
         }
-        self.raise_version(self.version);
+        self.close_older_segment();
         // Rewrite the batches that are not known to be durable. The previous process may have died before its fsync, or
         // because it failed. After a failed fsync the kernel marks the pages clean, and would not write them again.
         for head in scan.batches.iter().filter(|head| head.number > scan.synced) {
@@ -218,12 +211,9 @@ impl<D: Disk> Log<D> {
         self.set_mark()
     }
 
-    /// Writes at least this format version from now on. A segment whose header declares an earlier one counts as full.
-    fn raise_version(&mut self, version: u32) {
-        self.version = self.version.max(version);
-        if let Some(last) =
-            self.used.back().filter(|last| last.segment.version != Some(self.version))
-        {
+    /// Counts the last segment as full if its header declares an earlier format.
+    fn close_older_segment(&mut self) {
+        if let Some(last) = self.used.back().filter(|last| last.segment.version != Some(VERSION)) {
             self.page = last.segment.length / PAGE as u64;
         }
     }
@@ -319,7 +309,6 @@ impl<D: Disk> Log<D> {
         if entries.peek().is_none() && self.next_floor <= self.floor {
             return self.set_mark();
         }
-        self.raise_version(pending.version());
         let first = self.next;
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut result: Result<(), Error> = Ok(());
@@ -440,5 +429,3 @@ pub fn exists(disk: &impl Disk) -> Result<bool, Error> {
     Ok(names.iter().any(|name| number_of(name).is_some())
         || mark::read(disk).at(Place::Mark)?.is_some())
 }
-
-released_names!(journal::log);

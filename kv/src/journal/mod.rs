@@ -21,5 +21,3 @@ pub use self::{
 
 #[cfg(all(test, feature = "server"))]
 mod tests;
-
-released_names!(journal);

@@ -4,7 +4,7 @@ use super::{
     corruption::name_of,
     disk::{Disk, DiskFile as _},
     error::{AtPlace as _, Error, Place},
-    format::{PAGE, SegmentHead, pages, segment_head},
+    format::{PAGE, SegmentHead, VERSION, pages, segment_head},
     log::{Log, MAX_BATCH_BYTES, PARTIAL_SEGMENT, PartialSegment, UsedSegment},
     scan::Segment,
 };
@@ -108,12 +108,12 @@ impl<D: Disk> Log<D> {
         let mut segment = self.free.swap_remove(index);
         self.next_length = length.min(MAX_GROWTH * segment.length);
         // Update the header first, so that an older release rejects the segment before it reads newer entries.
-        if segment.version != Some(self.version) {
+        if segment.version != Some(VERSION) {
             let head = self.head(segment.number);
             segment.file.write_at(0, &head).at(Place::Segment(segment.number))?;
             // A power failure could otherwise keep the next batch, and lose the header.
             segment.file.sync().at(Place::Segment(segment.number))?;
-            segment.version = Some(self.version);
+            segment.version = Some(VERSION);
         }
         // Segments are allocated in numerical order, so a lower number means a recycled one.
         let newest = self.used.iter().map(|used| used.segment.number).max().unwrap_or(0);
@@ -140,7 +140,7 @@ impl<D: Disk> Log<D> {
     }
 
     fn head(&self, segment: u32) -> Vec<u8> {
-        segment_head(SegmentHead { version: self.version, folder: self.directory_id, segment })
+        segment_head(SegmentHead { version: VERSION, folder: self.directory_id, segment })
     }
 
     /// Performs one step of preallocation. Returns whether there is more to do.
@@ -174,7 +174,7 @@ impl<D: Disk> Log<D> {
             return Ok(false);
         };
         self.disk.sync_names().at(Place::Folder)?;
-        self.free.push(Segment { number, file, length, version: Some(self.version) });
+        self.free.push(Segment { number, file, length, version: Some(VERSION) });
         self.next_segment += 1;
         Ok(false)
     }

@@ -146,5 +146,3 @@ impl io::Write for LogWriter {
         Ok(())
     }
 }
-
-released_names!(log);

@@ -5,7 +5,6 @@
 //! has inputs once, feeds it, and puts the outputs that need not wait into the [`Outbox`]. [`Node::flush`] hands those
 //! to the environment.
 
-mod compat;
 pub mod config;
 pub mod durability;
 mod exec;
@@ -17,7 +16,6 @@ pub mod sync;
 mod tests;
 
 pub use self::{
-    compat::Timer,
     exec::{
         export::{Page, RingChanging},
         fast_path::{FastPathOutcome, MAX_LOCAL_REQUESTS},
@@ -29,5 +27,3 @@ pub use self::{
     pause::era::{Era, Pause},
     state::Node,
 };
-
-released_names!(node);

@@ -67,7 +67,7 @@ pub struct Node<P: Ports> {
     pub(super) has_conditional_writes: AtomicBool,
     /// The size limits of keys and values. While they are being raised, the machines may differ within these bounds.
     pub(super) limits: LimitBounds,
-    /// The shards whose open batches wait for [`Timer::Batches`](super::Timer).
+    /// The shards whose open batches wait for [`Alarm::Batches`](super::Alarm).
     pub(super) deferred: NodeLock<P, Vec<u16>>,
     /// Holds outputs until the journal entries behind them are durable.
     pub(super) barrier: DurabilityBarrier,

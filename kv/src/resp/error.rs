@@ -149,5 +149,3 @@ pub fn integer(bytes: &[u8]) -> Result<i64, CommandError> {
     let is_canonical = |number: &i64| number.to_string().as_bytes() == bytes;
     number.filter(is_canonical).ok_or(CommandError::Integer)
 }
-
-released_names!(resp::error);

@@ -13,5 +13,3 @@ pub mod error;
 pub mod glob;
 pub mod table;
 pub mod ttl;
-
-released_names!(resp);

@@ -47,5 +47,3 @@ pub use self::{
         salvage::sole_replica_slots,
     },
 };
-
-released_names!(server);

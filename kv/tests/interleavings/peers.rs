@@ -64,7 +64,7 @@ fn loom_link_flags_agree_with_the_links() {
             links.set_profile(PEER, Profile::default()),
             links.version(PEER),
             links.is_stopped(NEW_MEMBER),
-            links.reported(PEER, FULL, None, true),
+            links.reported(PEER, FULL, Default::default(), true),
             links.connected(NEW_MEMBER, 19, FULL),
             links.disconnected(PEER),
             links.dial_failed(NEW_MEMBER, true),
@@ -163,10 +163,10 @@ fn loom_link_claims_are_atomic_and_wake_the_dialer() {
         links.clients(ring),
         links.address_of(PEER, "old:1"),
         (links.claimed(PEER).await, links.follow_move(PEER, "old:1")),
-        links.learn_client(ring, &hello(ring, PEER, 1), Some(&boot(1))),
+        links.learn_client(ring, &hello(ring, PEER, 1), &boot(1)),
         links.claim(&hello(ring, PEER, 1), &boot(me)),
         links.claim_move(ring, &hello(ring, PEER, 1), &boot(me)),
-        links.answered(PEER, 1, Some(&boot(me)), Claims::default()),
+        links.answered(PEER, 1, &boot(me), Claims::default()),
         links.drop_move(PEER),
     ]);
 }
@@ -176,12 +176,16 @@ fn loom_outdated_ring_drops_no_address_of_a_new_member() {
     explore("addresses, an outdated ring", || {
         let (links, all) = links();
         let older = Ring::form(&["h1:1", "h2:1"].map(String::from), 1, 4).unwrap();
+        for peer in [PEER, NEW_MEMBER] {
+            links.answered(peer, 1, &boot(1), Claims::default()).unwrap();
+        }
         let links = std::rc::Rc::new(links);
         let newer = crate::next(&all);
         let shared = links.clone();
-        let slow =
-            loom::thread::spawn(move || shared.learn_client(&older, &hello(&older, PEER, 1), None));
-        links.learn_client(&newer, &hello(&newer, NEW_MEMBER, 1), None);
+        let slow = loom::thread::spawn(move || {
+            shared.learn_client(&older, &hello(&older, PEER, 1), &boot(1))
+        });
+        links.learn_client(&newer, &hello(&newer, NEW_MEMBER, 1), &boot(1));
         slow.join().unwrap();
         assert_eq!(links.clients(&newer).len(), 3);
     });

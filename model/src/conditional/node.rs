@@ -11,7 +11,6 @@ use std::{
 
 use kv::{
     core::{
-        compat,
         conditional::{
             Register, RegisterBody, RegisterEnv, RegisterInput, RegisterMessage, Registers,
         },
@@ -77,7 +76,7 @@ impl Payload {
         match self {
             Self::Shard(Message { body, .. }) => {
                 matches!(body, Body::Shard(ShardBody::KeyAnswer(_) | ShardBody::SlotsAnswer { .. }))
-                    || matches!(body.payload(), compat::Payload::BatchAck(_))
+                    || matches!(body, Body::BatchAck(_))
             }
             Self::Register(message) => {
                 !matches!(message.body, Submit(..) | Prepare(..) | Accept(..) | Pull(_))
@@ -277,9 +276,9 @@ fn route(from: NodeId, slot: Slot, payload: Payload) -> Option<Local> {
         Payload::Shard(Message { epoch, body: Body::Shard(body) }) => {
             Local::Shard(Input::Message(from, Message { epoch, body }))
         }
-        Payload::Shard(message) => match message.body.payload() {
-            compat::Payload::Batch(_) | compat::Payload::BatchAck(_) => Local::Batch(from, message),
-            compat::Payload::Topology(_) => return None,
+        Payload::Shard(message) => match &message.body {
+            Body::Batch(_) | Body::BatchAck(_) => Local::Batch(from, message),
+            Body::Topology(_) => return None,
             other => unreachable!("the model does not route {other:?}"),
         },
     })

@@ -142,7 +142,7 @@ impl ClusterModel {
                 // pauses after which to confirm a ring.
                 TopologyTimer::Fetch | TopologyTimer::Confirm | TopologyTimer::Report => false,
             },
-            Alarm::Detector => false,
+            Alarm::Detector | Alarm::Registers | Alarm::Batches => false,
         }
     }
 
@@ -222,7 +222,10 @@ impl ClusterModel {
                 }
             },
             Action::Fire(_, Alarm::Topology(TopologyTimer::Propose)) => budget.proposals -= 1,
-            Action::Fire(_, Alarm::Topology(_) | Alarm::Detector) => {}
+            Action::Fire(
+                _,
+                Alarm::Topology(_) | Alarm::Detector | Alarm::Registers | Alarm::Batches,
+            ) => {}
         }
     }
 }

@@ -141,7 +141,10 @@ impl ClusterModel {
                 ShardTimer::Probe => return None,
             },
             Action::Fire(_, Alarm::Topology(TopologyTimer::Propose)) => ActionKind::Propose,
-            Action::Fire(_, Alarm::Topology(_) | Alarm::Detector) => return None,
+            Action::Fire(
+                _,
+                Alarm::Topology(_) | Alarm::Detector | Alarm::Registers | Alarm::Batches,
+            ) => return None,
         })
     }
 

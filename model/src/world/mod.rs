@@ -494,5 +494,3 @@ impl Model for ClusterModel {
         self.properties.clone()
     }
 }
-
-released_names!(world);

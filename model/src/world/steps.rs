@@ -345,9 +345,11 @@ impl ClusterModel {
                     self.fire_once(world, node, timer);
                 }
             }
-            Alarm::Shard(..) | Alarm::Topology(_) | Alarm::Detector => {
-                self.fire_once(world, node, timer)
-            }
+            Alarm::Shard(..)
+            | Alarm::Topology(_)
+            | Alarm::Detector
+            | Alarm::Registers
+            | Alarm::Batches => self.fire_once(world, node, timer),
         }
     }
 

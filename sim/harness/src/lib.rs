@@ -79,9 +79,6 @@
 //! | `fuzz` | `Sim::fuzz` and `Sim::run_input` |
 //! | `lazy-engine` | Nothing. It shortens the first build of a project that uses only [`low_level`] |
 
-#[macro_use]
-mod aliases;
-
 mod check;
 mod events;
 mod explore;
@@ -101,6 +98,7 @@ mod util;
 mod verdict;
 pub mod workload;
 
+use self::low_level::{disk, run, story, world};
 #[cfg(feature = "model")]
 pub use self::model::{Exploration, Model};
 #[cfg(feature = "async")]
@@ -125,8 +123,6 @@ pub use self::{
     },
     util::{ambient::Hooks, random::Random},
 };
-
-released_names!(crate);
 
 /// The interface to the crate `hooks`.
 #[doc(hidden)]

@@ -45,20 +45,14 @@ pub use crate::{
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 pub mod operator {
     pub use crate::run::operator::{HasOperator, Idle, Operator};
-
-    released_names!(operator);
 }
 
 /// Properties: checkers of a finished run.
 pub mod property {
     pub use crate::run::property::{HasProperties, Property, check_properties};
-
-    released_names!(property);
 }
 
 /// Step invariants: checks that run after every step, and fail the run immediately.
 pub mod invariant {
     pub use crate::world::invariant::{HasInvariants, Invariant, StepContext};
-
-    released_names!(invariant);
 }

@@ -3,9 +3,9 @@
 use std::{fs, time::Duration};
 
 use harness::{
-    Failure, Input, Io, Model, Node, Random, RecordedOperation, Role, Sim, Spec as _, buggify,
+    Failure, Input, Io, Model, Node, Random, RecordedOperation, Role, Sim, Spec as _, Summary,
+    buggify,
     low_level::history::AUDITOR,
-    node::Summary,
     specs::{Counter, CounterRequest},
     workload::{Anomaly, Requests, Workload},
 };

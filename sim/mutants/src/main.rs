@@ -58,8 +58,8 @@ struct Cli {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Ignore cached results.
-    #[arg(long = "no-cache", alias = "anew")]
-    anew: bool,
+    #[arg(long)]
+    no_cache: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
@@ -84,7 +84,7 @@ fn run(cli: &Cli) -> Result<bool> {
     let candidates = draw.candidates;
     ensure!(candidates > 0, "no file of the core with code to mutate matches --files");
     let cache = root.join("target/bugs/mutants.json");
-    let cache = VerdictCache::read(&cache, digest(&root)?, cli.anew);
+    let cache = VerdictCache::read(&cache, digest(&root)?, cli.no_cache);
     let bar = if cli.json { ProgressBar::hidden() } else { ProgressBar::new(0) };
     let style = "{elapsed_precise} {spinner} {pos}/{len} {wide_bar} {msg}";
     bar.set_style(ProgressStyle::with_template(style).context("invalid progress bar template")?);

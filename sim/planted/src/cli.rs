@@ -53,9 +53,6 @@ pub struct Options {
     /// Only check that the tree compiles with the bugs.
     #[arg(long, conflicts_with_all = ["hunts", "json"])]
     pub(crate) check: bool,
-    /// A released flag without effect: results are never cached.
-    #[arg(long = "no-cache", alias = "anew", hide = true)]
-    _no_cache: bool,
     /// Also print a table with a row for each bug and engine.
     #[arg(long, short)]
     verbose: bool,

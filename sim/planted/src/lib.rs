@@ -18,32 +18,4 @@ mod search;
 pub mod tree;
 mod witness;
 
-use anyhow::Result;
-
 pub use self::cli::Options;
-
-/// Searches for the bugs in `only`, or for all if it is empty, and returns whether each was found. With `hunts`,
-/// compares focused scenarios with plain seeds instead, over that many trials. Results are never cached.
-///
-/// # Errors
-///
-/// As for [`Options::run`].
-pub fn command(only: &[String], hunts: Option<u32>, _no_cache: bool, json: bool) -> Result<bool> {
-    let mut options = Options::default();
-    options.only = only.into();
-    options.hunts = hunts;
-    options.json = json;
-    options.run()
-}
-
-/// Returns whether the tree compiles with the bugs. A patch may still apply after the code that it calls has changed.
-///
-/// # Errors
-///
-/// As for [`Options::run`].
-pub fn check(only: &[String]) -> Result<bool> {
-    let mut options = Options::default();
-    options.only = only.into();
-    options.check = true;
-    options.run()
-}

@@ -6,7 +6,6 @@
 //! acceptance.
 
 use kv::core::{
-    compat::Payload,
     env::{Entry, Reply, Request},
     message::{
         Body, KeyAnswer, KeyRequest, Message, Paxos, ShardBody, SlotsAnswer, SlotsRequest,
@@ -130,7 +129,7 @@ pub(crate) enum Exchange {
 pub(crate) fn monitored(message: &Message) -> impl Iterator<Item = Box<Message>> {
     let mut bundled = Vec::new();
     let mut single = None;
-    if let Payload::RegisterBundle(_) = message.body.payload() {
+    if let Body::RegisterBundle(_) = &message.body {
         bundled = message.unbatched().expect("a node's bundle is valid");
     } else if !is_background(message) {
         single = Some(message.clone());
@@ -141,14 +140,13 @@ pub(crate) fn monitored(message: &Message) -> impl Iterator<Item = Box<Message>>
 
 /// Returns whether a message only probes a peer, or compares what two nodes hold.
 fn is_background(message: &Message) -> bool {
-    match message.body.payload() {
-        Payload::Swim(_)
-        | Payload::Shard(ShardBody::Probe { .. } | ShardBody::ProbeReply { .. }) => true,
-        Payload::Shard(ShardBody::SlotsRequest { request, .. }) => matches!(
+    match &message.body {
+        Body::Swim(_) | Body::Shard(ShardBody::Probe { .. } | ShardBody::ProbeReply { .. }) => true,
+        Body::Shard(ShardBody::SlotsRequest { request, .. }) => matches!(
             request,
             SlotsRequest::Compare { .. } | SlotsRequest::Groups { .. } | SlotsRequest::Offer { .. }
         ),
-        Payload::Shard(ShardBody::SlotsAnswer { answer, .. }) => matches!(
+        Body::Shard(ShardBody::SlotsAnswer { answer, .. }) => matches!(
             answer,
             SlotsAnswer::Digest { .. } | SlotsAnswer::Differ { .. } | SlotsAnswer::Wanted { .. }
         ),

@@ -13,7 +13,7 @@ use kv::{
         time::{Micros, Timestamp},
         types::Epoch,
     },
-    node::{Alarm, Era, Outbox, Ports, Position, Timer},
+    node::{Alarm, Era, Outbox, Ports, Position},
 };
 
 use super::exchange::{Ballots, Exchange, monitored};
@@ -99,7 +99,7 @@ where
 
     fn set_timer(&self, alarm: Alarm, after: Micros) {
         // The scenario, and not the node, decides how long batches stay open.
-        let after_us = if alarm.timer() == Timer::Batches { self.defer_us } else { after.0 };
+        let after_us = if alarm == Alarm::Batches { self.defer_us } else { after.0 };
         self.io.set_timer(alarm, after_us);
     }
 

@@ -20,7 +20,6 @@ use super::{
     dense,
     fault_budget::is_fair,
     focus,
-    from_bytes::change_of,
 };
 use crate::scenario::{
     Action, ChangeKind, ChangeName, Plan, TunedCluster, World, conditional::is_conditional_key,
@@ -98,7 +97,16 @@ impl Generator for Plans {
     }
 
     fn change(&self, node: u32, random: &mut Random) -> Option<ChangeKind> {
-        Some(change_of(pick(ChangeName::VARIANTS, random), node))
+        Some(match pick(ChangeName::VARIANTS, random) {
+            ChangeName::Join => ChangeKind::Join,
+            ChangeName::Leave => ChangeKind::Leave(node),
+            ChangeName::Kill => ChangeKind::Kill(node),
+            ChangeName::Replace => ChangeKind::Replace(node),
+            ChangeName::KillJoiner => ChangeKind::KillJoiner,
+            ChangeName::Accuse => ChangeKind::Accuse(node),
+            ChangeName::Cancel => ChangeKind::Cancel,
+            ChangeName::Client => ChangeKind::Client(node),
+        })
     }
 
     fn is_within_budget(&self, plan: &Plan) -> bool {

@@ -16,7 +16,6 @@ pub mod explore;
 pub(crate) mod fault_budget;
 mod fault_mix;
 pub mod focus;
-pub mod from_bytes;
 pub(crate) mod fuzz;
 mod incidents;
 pub(crate) mod keys;

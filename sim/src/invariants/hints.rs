@@ -11,7 +11,6 @@ use harness::{
 };
 use kv::{
     core::{
-        compat::JournalItem,
         env::Entry,
         record::Hint,
         ring::{Member, MemberState, Ring},
@@ -174,16 +173,16 @@ fn reason_to_keep_on_ring(
 
 /// Applies an entry to `hints`, and returns the hints that it drops.
 fn apply_entry(hints: &mut NodeHints, entry: &Entry) -> Vec<DroppedHint> {
-    match entry.item() {
-        JournalItem::Hint(target, key, hint) => {
-            hints.insert((target, key.clone()), hint.clone());
+    match entry {
+        Entry::Hint(target, key, hint) => {
+            hints.insert((*target, key.clone()), hint.clone());
             Vec::new()
         }
-        JournalItem::HintsDropped(target, keys) => {
+        Entry::HintsDropped(target, keys) => {
             let mut dropped = Vec::new();
             for key in keys {
-                if let Some(hint) = hints.remove(&(target, key.clone())) {
-                    dropped.push(DroppedHint { target, key: key.clone(), hint });
+                if let Some(hint) = hints.remove(&(*target, key.clone())) {
+                    dropped.push(DroppedHint { target: *target, key: key.clone(), hint });
                 }
             }
             dropped

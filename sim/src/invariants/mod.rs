@@ -31,7 +31,6 @@ use harness::{
     },
 };
 use kv::core::{
-    compat::JournalItem,
     env::Entry,
     record::Version,
     ring::Ring,
@@ -279,16 +278,16 @@ impl StoreWatch {
                 self.expiry_times.check_discard(context, id, key, record)?;
             }
 
-            match entry.item() {
-                JournalItem::Dropped(_, keys) => dropped_keys.extend(keys),
-                JournalItem::Purged(_, _, keys) => purged_keys.extend(keys),
+            match entry {
+                Entry::Dropped(_, keys) => dropped_keys.extend(keys),
+                Entry::Collected(_, _, keys) => purged_keys.extend(keys),
                 // The version of the touched key is checked below, by `check_touched`.
-                JournalItem::Record(key, _) if running.touched.as_ref() == Some(key) => {
+                Entry::Record(key, _) if running.touched.as_ref() == Some(key) => {
                     self.check_owns(hosts, id, key)?;
                 }
-                JournalItem::Record(key, _) => changed_keys.push(key),
-                JournalItem::Ring(_) => status::annotate(context, id.0),
-                JournalItem::Hint(..) | JournalItem::HintsDropped(..) => {
+                Entry::Record(key, _) => changed_keys.push(key),
+                Entry::Ring(_) => status::annotate(context, id.0),
+                Entry::Hint(..) | Entry::HintsDropped(..) => {
                     self.hints.wrote((hosts, &self.rings), id, entry)?;
                 }
                 _ => {}

@@ -181,13 +181,13 @@ fn keeps_settings(before: &Ring, after: &Ring) -> bool {
         && before.size() == after.size()
         && before.replication() == after.replication();
     let loses_feature = (before.has_conditional_writes() && !after.has_conditional_writes())
-        || (before.is_extended() && !after.is_extended());
+        || (before.may_have_raised_limits() && !after.may_have_raised_limits());
 
     let from = before.limits();
     let to = after.limits();
     let lowers_limit = to.key < from.key || to.value < from.value;
-    // Only the extended encoding of a ring can carry new limits.
-    let can_hold_limits = from == to || after.is_extended();
+    // Only a ring with sections can carry new limits.
+    let can_hold_limits = from == to || after.may_have_raised_limits();
 
     keeps_shape && !loses_feature && !lowers_limit && can_hold_limits
 }

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use kv::core::{
-    compat::Payload,
     conditional::{RegisterBody, RegisterMessage},
+    message::Body,
     message::{
         KeyAnswer, KeyRequest, Message, Paxos, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody,
     },
@@ -119,20 +119,19 @@ pub(crate) enum MessageKind {
 impl MessageKind {
     /// Returns the kind of a message, unless only full servers send it.
     pub(crate) fn of(message: &Message) -> Option<Self> {
-        Some(match message.body.payload() {
-            Payload::KeyRequest(KeyRequest::Write { .. }) => Self::Write,
-            Payload::KeyRequest(KeyRequest::Read { .. }) => Self::Read,
-            Payload::Batch(_) => Self::Batch,
-            Payload::BatchAck(_) => Self::BatchAck,
-            Payload::Swim(_) => Self::Gossip,
-            Payload::HybridTime(_) => Self::HybridTime,
-            Payload::Latency(_) => Self::Latency,
-            Payload::RegisterBundle(_) => Self::RegisterBundle,
-            Payload::Shard(body) => Self::of_shard(body),
-            Payload::Topology(body) => Self::of_topology(body),
-            Payload::Register(_) => Self::of_register(&RegisterMessage::decode(message)?.body),
-            Payload::Script(_) => return None,
-            other => panic!("`MessageKind` does not list {other:?}"),
+        Some(match &message.body {
+            Body::KeyRequest(KeyRequest::Write { .. }) => Self::Write,
+            Body::KeyRequest(KeyRequest::Read { .. }) => Self::Read,
+            Body::Batch(_) => Self::Batch,
+            Body::BatchAck(_) => Self::BatchAck,
+            Body::Swim(_) => Self::Gossip,
+            Body::HybridTime(_) => Self::HybridTime,
+            Body::Latency(_) => Self::Latency,
+            Body::RegisterBundle(_) => Self::RegisterBundle,
+            Body::Shard(body) => Self::of_shard(body),
+            Body::Topology(body) => Self::of_topology(body),
+            Body::Register(_) => Self::of_register(&RegisterMessage::decode(message)?.body),
+            Body::Script(_) => return None,
         })
     }
 

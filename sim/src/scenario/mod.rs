@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
 #[cfg_attr(not(madsim), expect(unused_imports, reason = "full servers need madsim"))]
-pub(crate) use self::tuning::{FullMemory, MovedAddress, Upgrade};
+pub(crate) use self::tuning::{FullMemory, Ignored, MovedAddress, Upgrade};
 pub use self::{
     cluster::{Cluster, Drill, TunedCluster, World},
     tuning::{Scheduling, ServerSpec, Storage, Tuning},

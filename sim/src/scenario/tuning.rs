@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use harness::low_level::scenario::validation::{MAX_MS, Validation, invalid, within};
 use kv::core::{quorum::Level, ring::Placement};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use super::{
     capacity::CapacityDrill,
@@ -16,9 +16,6 @@ use super::{
     reconfiguration::{self, Reconfiguration},
     runbook::Runbook,
 };
-
-/// The first peer protocol with which a new cluster has conditional writes on.
-const CONDITIONAL_WRITES_PROTOCOL: u16 = 19;
 
 /// Size limits, scheduling and server settings. The default is production's, with one input per step and
 /// round-robin tokens.
@@ -74,28 +71,32 @@ pub struct Tuning {
     /// Whether each start of a node offsets its ids by a nonce, as that of a full server always does.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) nonces: bool,
-    /// Whether the first ring has spread tokens, and not round-robin ones. It has no effect with `upgrade`, in which an
-    /// earlier release forms the ring.
+    /// Whether the first ring has spread tokens, and not round-robin ones.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) spread_tokens: bool,
 }
 
-/// A cluster that an earlier release forms, and whose nodes restart one by one with the current one.
+/// A cluster that the previous release forms, and whose nodes restart one by one with the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Upgrade {
-    /// The newest peer protocol of the earlier release.
-    pub from_protocol: u16,
+    /// Stored files may name an earlier release here.
+    #[serde(default, skip_serializing)]
+    pub from_protocol: Ignored,
     /// The time from one restart to the next.
     pub step_ms: u64,
-    /// Whether the first node returns to the earlier release for a while.
+    /// Whether the first node returns to the previous release for a while.
     pub rolls_back: bool,
 }
 
-impl Upgrade {
-    /// Returns whether conditional writes are off until `RING UPGRADE`.
-    pub fn starts_disabled(self) -> bool {
-        self.from_protocol < CONDITIONAL_WRITES_PROTOCOL
+/// A field of a stored file that has no meaning any more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "IgnoredAny")]
+pub(crate) struct Ignored;
+
+impl From<IgnoredAny> for Ignored {
+    fn from(_: IgnoredAny) -> Self {
+        Self
     }
 }
 
@@ -290,9 +291,7 @@ impl Tuning {
     }
 
     fn check_server_faults(&self) -> Validation {
-        if let Some(Upgrade { from_protocol, step_ms, .. }) = self.upgrade {
-            // These are the peer protocols of earlier releases that a node can imitate.
-            within("cluster.tuning.upgrade.from_protocol", from_protocol, 16..=21)?;
+        if let Some(Upgrade { step_ms, .. }) = self.upgrade {
             within("cluster.tuning.upgrade.step_ms", step_ms, 1..=60_000)?;
         }
         if let Some(MovedAddress { at_ms, for_ms, .. }) = self.moved_address {
@@ -328,7 +327,9 @@ impl Tuning {
         }
 
         if self.oracle && self.refuses_commands() {
-            return invalid("cluster.tuning.oracle must be off with full_memory, raised limits, or an upgrade from below protocol 19".to_string());
+            return invalid(
+                "cluster.tuning.oracle must be off with full_memory or raised limits".to_string(),
+            );
         }
         Ok(())
     }
@@ -341,9 +342,7 @@ impl Tuning {
     /// Returns whether servers refuse commands that the oracle expects to work, or the reverse.
     pub(crate) fn refuses_commands(&self) -> bool {
         let raises_limits = self.reconfigurations.iter().any(Reconfiguration::raises_limits);
-        raises_limits
-            || self.full_memory.is_some()
-            || self.upgrade.is_some_and(Upgrade::starts_disabled)
+        raises_limits || self.full_memory.is_some()
     }
 
     /// Returns whether some knob is set without its companion: another knob that must be overridden together with

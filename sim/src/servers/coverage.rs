@@ -97,36 +97,15 @@ pub enum Sometimes {
     /// The oracle compared a backup of all nodes with its map.
     #[strum(serialize = "a backup completed")]
     Backup,
-    /// A rolling upgrade replaced every node of an earlier release.
+    /// A rolling upgrade replaced every node of the previous release.
     #[strum(serialize = "upgrade: all nodes restarted")]
     Upgraded,
-    /// An upgraded node returned to the earlier release.
+    /// An upgraded node returned to the previous release.
     #[strum(serialize = "upgrade: a node was rolled back")]
     RolledBack,
     /// The messages on a link of an earlier protocol were checked.
     #[strum(serialize = "upgrade: an old link carried messages")]
     OldLink,
-    /// The entries of a journal in format 4 were checked.
-    #[strum(serialize = "upgrade: a journal had format 4")]
-    OldJournal,
-    /// `RING UPGRADE` was refused while a member had the earlier release.
-    #[strum(serialize = "upgrade: refused with an old member")]
-    UpgradeRefused,
-    /// It was refused while such a member was down.
-    #[strum(serialize = "upgrade: refused with an old member down")]
-    UpgradeRefusedWhileDown,
-    /// It was refused while such a member was joining.
-    #[strum(serialize = "upgrade: refused with an old joiner")]
-    UpgradeRefusedWhileJoining,
-    /// A conditional command was refused before `RING UPGRADE`.
-    #[strum(serialize = "upgrade: a conditional command was refused")]
-    ConditionalRefused,
-    /// `RING UPGRADE` was accepted before the faults healed.
-    #[strum(serialize = "upgrade: accepted before healing")]
-    EnabledUnderLoad,
-    /// An earlier release could neither join nor link after `RING UPGRADE`.
-    #[strum(serialize = "upgrade: an old node was refused")]
-    OldNodeRefused,
     /// A node restarted at a new peer address during the load.
     #[strum(serialize = "address: a node moved under load")]
     Moved,
@@ -175,8 +154,6 @@ pub enum Exemption {
     ReadDidNotWait,
     #[strum(serialize = "exempt: no reply from a process that may be fenced")]
     SilentCopy,
-    #[strum(serialize = "exempt: no reply to an upgrade probe during the faults")]
-    SilentUnderFaults,
     #[strum(serialize = "exempt: no capacity step after a refusal")]
     CapacityStepRefused,
     #[strum(serialize = "exempt: no newest ring without a majority")]

@@ -110,7 +110,7 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
     kv::knobs::set(scenario.cluster.tuning.knobs.clone());
     kv::server::set_journal(scenario.cluster.journal.map(|spec| spec.settings()));
     let tuning = &scenario.cluster.tuning;
-    kv::server::set_spreads_tokens(tuning.spread_tokens && tuning.upgrade.is_none());
+    kv::server::set_spreads_tokens(tuning.spread_tokens);
 
     let recorder = Arc::new(Recorder::new(keep_text));
     let _log_guard = keep_text.then(|| log_capture::capture_logs(&recorder, dir));
@@ -142,7 +142,6 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
     });
 
     run.cluster.audit_journals();
-    run.cluster.compatibility.check_first_use();
     let verdict = run.verdict(converged);
 
     // The runtime leaks unfinished tasks, which would keep their files open.
@@ -204,15 +203,14 @@ impl<'a> Run<'a> {
         let oracle = oracle.map(|oracle| spawn(oracle.run_under_load()));
         let contenders = oracle::contenders::contend(self.scenario, &self.cluster, &self.recorder);
 
-        // These run side by side during the load. Only the upgrade returns a result.
-        let (upgraded, ..) = tokio::join!(
-            self.upgrade(),
+        // These run side by side during the load.
+        tokio::join!(
+            self.roll_out(),
             self.restart_nodes(),
             self.exceed_memory(),
             self.operator.reconfigure(self.scenario, load),
             self.apply_events(load)
         );
-        upgraded?;
 
         for client in clients {
             client.await.expect("a client does not panic");
@@ -256,7 +254,6 @@ impl<'a> Run<'a> {
 
         self.until("finish its ring changes", || self.operator.check_changes_complete()).await?;
         self.until("record a new address", || self.check_new_address()).await?;
-        self.finish_upgrade().await?;
         self.until("free expired values", || self.check_below_limits()).await?;
         operator.abort();
 

@@ -3,7 +3,7 @@
 //! A restart would show a lost horizon too, but only if no later purge in its slot has replaced it.
 
 use kv::{
-    core::{compat::JournalItem, env::Entry, time::Timestamp, types::Slot},
+    core::{env::Entry, time::Timestamp, types::Slot},
     node::Node,
 };
 
@@ -38,6 +38,6 @@ pub(super) fn rewrite_live(node: &Node<SimPorts>, entries: Vec<Entry>) {
 }
 
 fn horizon_of(entry: &Entry) -> Option<(Slot, Timestamp)> {
-    let JournalItem::Purged(slot, horizon, _) = entry.item() else { return None };
-    Some((slot, horizon))
+    let Entry::Collected(slot, horizon, _) = entry else { return None };
+    Some((*slot, *horizon))
 }

@@ -13,7 +13,6 @@ use harness::{
 };
 use kv::{
     core::{
-        compat::Payload,
         conditional::{RegisterBody, RegisterMessage},
         env::{Reply, Request},
         message::{Body, Message, ShardBody},
@@ -237,10 +236,10 @@ where
         // Keep half of the responses for a late delivery, including those of protocols that have no tracked
         // round.
         let is_other_protocol = matches!(
-            message.body.payload(),
-            Payload::Shard(ShardBody::SlotsAnswer { .. })
-                | Payload::Register(_)
-                | Payload::RegisterBundle(_)
+            &message.body,
+            Body::Shard(ShardBody::SlotsAnswer { .. })
+                | Body::Register(_)
+                | Body::RegisterBundle(_)
         );
         let may_repeat = is_answer || is_other_protocol;
         if self.spec.late_answers && may_repeat && self.random.random_bool(0.5) {

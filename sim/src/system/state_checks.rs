@@ -7,11 +7,11 @@ use std::{collections::BTreeMap, ops::Range};
 use harness::low_level::system::{Input, System};
 use kv::{
     core::{
-        compat::Payload,
+        message::Body,
         message::{Message, ShardBody},
         shard::Shard,
     },
-    node::{Alarm, Node, Ports, Timer},
+    node::{Alarm, Node, Ports},
 };
 
 use crate::reference;
@@ -29,15 +29,15 @@ where
 
     // The failure detector, with its timer and its SWIM messages, is separate from the shards.
     match input {
-        Input::Timer(alarm) => match alarm.timer() {
-            Timer::Shard(shard, _) => one(shard),
-            Timer::Detector => none,
+        Input::Timer(alarm) => match *alarm {
+            Alarm::Shard(shard, _) => one(shard),
+            Alarm::Detector => none,
             _ => all,
         },
-        Input::Message(_, message) => match message.body.payload() {
-            Payload::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
-            Payload::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
-            Payload::Swim(_) => none,
+        Input::Message(_, message) => match &message.body {
+            Body::Shard(ShardBody::KeyAnswer(answer)) => one(answer.op().shard),
+            Body::Shard(ShardBody::SlotsAnswer { shard, .. }) => one(*shard),
+            Body::Swim(_) => none,
             _ => all,
         },
         Input::Ask(..) | Input::Durable(_) | Input::Change(_) => all,

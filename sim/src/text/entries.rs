@@ -1,9 +1,7 @@
 //! Descriptions of journal entries, for stories and reports.
 
 use harness::low_level::text::quoted;
-use kv::core::{
-    compat::JournalItem, conditional::Register, env::Entry, record::Record, types::Key,
-};
+use kv::core::{conditional::Register, env::Entry, record::Record, types::Key};
 
 use super::{
     as_text::AsText as _,
@@ -15,28 +13,28 @@ const MAX_KEYS: usize = 64;
 
 /// Describes an entry. Keys appear in full and in quotes, and a version comes last.
 pub fn entry(entry: &Entry) -> String {
-    match entry.item() {
-        JournalItem::Opened(incarnation) => format!("incarnation {}", incarnation.0),
-        JournalItem::Member(node) => format!("member id {node}"),
-        JournalItem::ClockFloor(floor) => format!("clock floor {}", format_timestamp(floor)),
-        JournalItem::Record(key, Record { version, value }) => {
+    match entry {
+        Entry::Opened(incarnation) => format!("incarnation {}", incarnation.0),
+        Entry::Member(node) => format!("member id {node}"),
+        Entry::ClockFloor(floor) => format!("clock floor {}", format_timestamp(*floor)),
+        Entry::Record(key, Record { version, value }) => {
             let value = value.as_ref().map_or("tombstone".into(), |value| quoted(value.as_str()));
             format!("{:?} = {value} {}", key.as_str(), format_version(*version))
         }
-        JournalItem::Dropped(_, keys) => format!("drop after handover: {}", list(keys)),
-        JournalItem::Ring(ring) => format!("ring {}", ring.epoch().0),
-        JournalItem::Acceptor(epoch, _) => format!("Paxos state for the ring after {}", epoch.0),
-        JournalItem::Purged(_, horizon, keys) => {
-            format!("tombstone GC up to t={}: {}", format_timestamp(horizon), list(keys))
+        Entry::Dropped(_, keys) => format!("drop after handover: {}", list(keys)),
+        Entry::Ring(ring) => format!("ring {}", ring.epoch().0),
+        Entry::Acceptor(epoch, _) => format!("Paxos state for the ring after {}", epoch.0),
+        Entry::Collected(_, horizon, keys) => {
+            format!("tombstone GC up to t={}: {}", format_timestamp(*horizon), list(keys))
         }
-        JournalItem::Hint(node, key, hint) => {
+        Entry::Hint(node, key, hint) => {
             format!("hint for {node}: {:?} {}", key.as_str(), format_version(hint.version()))
         }
-        JournalItem::HintsDropped(node, keys) => format!("end of hints for {node}: {}", list(keys)),
-        JournalItem::Register(_) if let Some((slot, _)) = Register::from_entry(entry) => {
+        Entry::HintsDropped(node, keys) => format!("end of hints for {node}: {}", list(keys)),
+        Entry::Register(_) if let Some((slot, _)) = Register::from_entry(entry) => {
             format!("register of slot {}", slot.0)
         }
-        JournalItem::Correction(_) => "correction of the clocks".into(),
+        Entry::Correction(_) => "correction of the clocks".into(),
         other => format!("{other:?}"),
     }
 }

@@ -1,7 +1,6 @@
 //! Descriptions of peer messages, for scripts (fixed sequences of steps) and stories (failure traces).
 
 use kv::core::{
-    compat::Payload,
     message::{Body, KeyAnswer, KeyRequest, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody},
     record::Record,
     types::{Incarnation, Key, OpId},
@@ -9,9 +8,9 @@ use kv::core::{
 
 /// Returns whether a message concerns records. Only those appear in stories.
 pub fn is_about_records(body: &Body) -> bool {
-    match body.payload() {
-        Payload::KeyRequest(_) | Payload::Batch(_) | Payload::BatchAck(_) => true,
-        Payload::Shard(body) => match body {
+    match body {
+        Body::KeyRequest(_) | Body::Batch(_) | Body::BatchAck(_) => true,
+        Body::Shard(body) => match body {
             ShardBody::KeyAnswer(_) | ShardBody::Delta { .. } => true,
             ShardBody::SlotsRequest { request, .. } => match request {
                 SlotsRequest::Versions { .. }

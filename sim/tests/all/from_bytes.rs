@@ -14,8 +14,7 @@ use proptest::{
 };
 use sim::{
     commands::fuzz,
-    generate::{self, Fixed, dense, focus, from_bytes, unfair},
-    runner::nodes::run_caught,
+    generate::{self, Fixed, dense, focus, unfair},
     scenario::{Action, ChangeName, Drill, Plan, Storage, World},
 };
 use strum::{VariantArray as _, VariantNames as _};
@@ -49,27 +48,6 @@ fn check_arbitrary_plans(cases: u32) {
 fn random_input(seed: u64, length: usize) -> Vec<u8> {
     let mut random = Random::new(seed, "input");
     (0..length).map(|_| random.random_range(0..256_u32) as u8).collect()
-}
-
-#[test]
-fn released_decoder_accepts_most_inputs_and_its_scenarios_pass() {
-    check_released_decoder(10);
-}
-
-#[test]
-#[ignore = "repeats a test at a larger size; run by `cargo verify --long`"]
-fn released_decoder_campaign_passes() {
-    check_released_decoder(1);
-}
-
-/// Decodes 300 inputs, and runs one in `stride` of their scenarios.
-fn check_released_decoder(stride: usize) {
-    let inputs = (0..300).map(|seed| random_input(seed, 2 * seed as usize));
-    let decoded: Vec<_> = inputs.filter_map(|input| from_bytes::scenario(&input)).collect();
-    assert!(decoded.len() > 150, "{} of 300 inputs decoded to scenarios", decoded.len());
-    for scenario in decoded.into_iter().step_by(stride) {
-        assert_eq!(run_caught(&scenario, false).violation, None, "{}", scenario.text());
-    }
 }
 
 #[test]

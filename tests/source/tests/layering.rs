@@ -38,14 +38,14 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "kv/src",
         "core",
-        "canonical time < types < node_map record < ring < message quorum store < env < clock_votes compat elapsed < clock correction detector session topology < shard < conditional",
+        "canonical time < types < node_map record < ring < message quorum store < env < clock_votes elapsed < clock correction detector session topology < shard < conditional",
     ),
     (
         "kv/src",
         "core/shard",
         "config < state < lead < clock_probe lag rebalance repair replica < coordinator < step",
     ),
-    ("kv/src", "node", "config sync < pause < io < compat durability < state < exec"),
+    ("kv/src", "node", "config sync < pause < io < durability < state < exec"),
     ("kv/src", "resp", "codec error glob < ttl < table < command < acl"),
     (
         "kv/src",
@@ -101,13 +101,8 @@ const PACKAGES: [&str; 16] = [
 ];
 /// Crates that the harness and the bug-planting tools must not import: those that they test, and madsim.
 const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
-/// The released variants and fields that carry several meanings, each with the only modules that may name it.
-const CARRIERS: [(&str, &[&str]); 7] = [
-    ("Body::Gossip", &["kv/src/core/compat"]),
-    ("HintsOver", &["kv/src/core/compat", "kv/src/core/env"]),
-    // A model runs no `Node`, so its alarms have only their plain meanings.
-    ("Alarm::Shard", &["kv/src/node/compat.rs", "sim/src/compat.rs", "model"]),
-    (".word ", &[]),
+/// The values that carry several meanings, each with the only modules that may name it.
+const CARRIERS: [(&str, &[&str]); 3] = [
     ("body.name() ==", &[]),
     ("KEY_PREFIX", &["sim/src/compat.rs", "sim/src/scenario/conditional.rs"]),
     ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
@@ -283,7 +278,10 @@ fn imports(files: &Files) -> Vec<(&Module, &Module)> {
             source_file.imported.clone().into_iter().filter_map(|path| file_of(files, path));
         imported.filter(move |other| *other != module).map(move |other| (module, other)).collect()
     };
-    files.iter().flat_map(|file| -> Vec<(&Module, &Module)> { dependencies_of(file) }).collect()
+    let all = files.iter().flat_map(|file| -> Vec<(&Module, &Module)> { dependencies_of(file) });
+
+    // `harness::node` only re-exports this type, because users know it by that path.
+    all.filter(|(from, to)| !(**from == ["node"] && **to == ["verdict", "failure"])).collect()
 }
 
 #[test]
@@ -304,9 +302,8 @@ fn files_have_no_import_cycles() {
 fn kv_modules_import_only_allowed_modules() {
     let files = package("kv/src");
     let allowed_imports: BTreeMap<&str, &[&str]> = KV_MODULES.into_iter().collect();
-    // The crate root, its aliases and the binary may import anything.
-    let is_restricted =
-        |from: &Module| !from.is_empty() && from[0] != "bin" && from[0] != "aliases";
+    // The crate root and the binary may import anything.
+    let is_restricted = |from: &Module| !from.is_empty() && from[0] != "bin";
     for (from, to) in imports(&files).into_iter().filter(|(from, _)| is_restricted(from)) {
         let allowed = allowed_imports.get(from[0].as_str());
         let allowed = allowed.unwrap_or_else(|| panic!("{} is not in KV_MODULES", from.join("/")));
@@ -348,8 +345,7 @@ fn directories_import_only_from_lower_layers() {
                 layer.unwrap_or_else(|| panic!("{source}/{directory}/{entry} is not in LAYERS")),
             ))
         };
-        let mut files = package(source);
-        files.remove(&vec!["aliases".to_string()]);
+        let files = package(source);
         assert!(files.keys().filter_map(layer_of).count() > 0, "{source}/{directory} is empty");
         for (from, to) in imports(&files) {
             if let (Some(importer), Some(imported)) = (layer_of(from), layer_of(to)) {
@@ -424,7 +420,7 @@ fn only_the_platform_of_the_supervisor_touches_the_host() {
 }
 
 #[test]
-fn only_compat_modules_name_a_carrier() {
+fn only_its_codec_names_a_carrier() {
     for (path, _) in PACKAGES.into_iter().flat_map(|dir| package(dir).into_values()) {
         let text = fs::read_to_string(&path).unwrap();
         let code = text.split("mod tests {").next().unwrap().replace([',', ';'], " ");

@@ -114,7 +114,7 @@ fn read_sources(directory: &Path, prefix: &str, sources: &mut Sources) {
         let name = path.file_name().expect("an entry has a name").to_string_lossy();
         if path.is_dir() && name != "tests" {
             read_sources(&path, &format!("{prefix}{name}/"), sources);
-        } else if name.ends_with(".rs") && !["tests.rs", "aliases.rs"].contains(&&*name) {
+        } else if name.ends_with(".rs") && name != "tests.rs" {
             let text = fs::read_to_string(&path).expect("the file is readable");
             sources.insert(format!("{prefix}{name}"), production_code(&text));
         }

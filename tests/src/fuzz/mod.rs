@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use kv::{
     core::{
-        compat::Payload,
         conditional::RegisterMessage,
         message::Message,
         record::{Record, Version},
@@ -92,10 +91,10 @@ pub fn acl(data: &[u8]) {
 
 /// Fuzzes the peer codec: any input that decodes as a handshake, messages or a ring must re-encode to the same bytes.
 pub fn wire(data: &[u8]) {
-    if let Ok(handshake) = wire::decode_greeting(data) {
+    if let Ok((handshake, rest)) = wire::decode_greeting(data) {
         let mut bytes = Vec::new();
         wire::encode(&handshake, &mut bytes);
-        assert_eq!(contents(&bytes), data);
+        assert_eq!([&contents(&bytes)[..], rest].concat(), data);
     }
     if let Ok(messages) = wire::messages(data) {
         for message in &messages {
@@ -121,10 +120,10 @@ pub fn wire(data: &[u8]) {
     }
 }
 
-/// Checks that an older peer gets the parts of a bundle as register messages, against a decoding by postcard alone.
+/// Checks the messages of a bundle against a decoding by postcard alone.
 fn check_bundle(message: &Message) {
-    let Payload::RegisterBundle(_) = message.body.payload() else { return };
-    let parts = message.clone().for_protocol(21);
+    let kv::core::message::Body::RegisterBundle(_) = &message.body else { return };
+    let parts = message.unbatched().unwrap_or_default();
     let bytes = &tagged_bytes(message);
     let expected = match postcard::take_from_bytes::<Vec<&[u8]>>(&bytes[2..]) {
         // The number of messages takes one byte.

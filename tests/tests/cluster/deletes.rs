@@ -40,7 +40,7 @@ fn purged_tombstones_block_restore_of_an_older_backup() {
     let (code, report) = run(&cluster, &["restore", &backup]);
     assert_eq!((code, &report["too_late"]), (Some(3), &COUNT.into()), "{report}");
     assert_eq!(info_field(&cluster, 0, "live_records"), "0");
-    let (code, report) = run(&cluster, &["restore", &backup, "--anew"]);
+    let (code, report) = run(&cluster, &["restore", &backup, "--as-new-writes"]);
     assert_eq!((code, &report["too_late"]), (Some(0), &COUNT.into()), "{report}");
     assert_filled(&mut cluster.connect(2), COUNT);
 }

@@ -1,4 +1,4 @@
-//! The first ring: its tokens, and the agreement on it between founders of different releases.
+//! The first ring: its tokens, and the agreement on it between founders.
 
 use std::{
     collections::BTreeMap,
@@ -60,9 +60,10 @@ impl Founders {
         Self { client: local(port).to_string(), peers, mocks }
     }
 
-    /// Returns the ring that earlier releases form.
-    fn round_robin(&self) -> Ring {
-        Ring::form(&self.peers, 1, RING_SIZE).unwrap()
+    /// Returns the id of the cluster that they form under this name.
+    fn cluster(&self, name: &str) -> ClusterId {
+        let ring = Ring::form(&self.peers, 1, RING_SIZE).unwrap().named(name).unwrap();
+        ring.with_spread_tokens().cluster()
     }
 
     /// Starts the first founder. The others answer its probes as members of these clusters.
@@ -125,25 +126,16 @@ fn answer_probe(mock: &TcpListener, cluster: ClusterId) {
 }
 
 #[test]
-fn late_founder_takes_the_ring_of_either_release() {
-    for is_earlier_release in [true, false] {
-        let founders = Founders::new();
-        let round_robin = founders.round_robin();
-        let theirs =
-            if is_earlier_release { round_robin } else { round_robin.with_spread_tokens() };
-
-        let _process = founders.start_beside([theirs.cluster(); 2]);
-        assert_eq!(founders.cluster_of_link(), theirs.cluster());
-    }
+fn late_founder_starts_beside_the_running_ones() {
+    let founders = Founders::new();
+    let _process = founders.start_beside([founders.cluster(""); 2]);
+    assert_eq!(founders.cluster_of_link(), founders.cluster(""));
 }
 
 #[test]
-fn late_founder_refuses_if_the_others_have_different_rings() {
+fn late_founder_refuses_if_another_is_in_another_cluster() {
     let founders = Founders::new();
-    let round_robin = founders.round_robin();
-    let clusters = [round_robin.cluster(), round_robin.with_spread_tokens().cluster()];
-
-    let mut process = founders.start_beside(clusters);
+    let mut process = founders.start_beside([founders.cluster(""), founders.cluster("other")]);
     assert_eq!(process.wait().code(), Some(1));
-    process.logs("an earlier release formed that of");
+    process.logs("belongs to another cluster");
 }

@@ -1,7 +1,7 @@
 //! Golden bytes: the files in `golden/` have a line `NAME HEX` for each sample value.
 //!
 //! Released nodes and journals depend on these bytes, so a line never changes and nothing regenerates the files. A new kind of
-//! message or entry gets a sample under the variant that carries it, and adds the line that the failing test prints.
+//! message or entry gets a sample, and adds the line that the failing test prints.
 
 use std::{collections::BTreeMap, fmt::Debug};
 

@@ -1,4 +1,4 @@
-//! Golden bytes of the SWIM messages inside `Body::Gossip`. The foca crate encodes them, so an upgrade of foca can change them.
+//! Golden bytes of the SWIM messages inside `Body::Swim`. The foca crate encodes them, so an upgrade of foca can change them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -33,7 +33,7 @@ impl Timers<DetectorTimer> for Recorder {
 
 impl Network for Recorder {
     fn send(&mut self, to: NodeId, message: Message) {
-        let Body::Gossip(bytes) = message.body else { panic!("{message:?} is not gossip") };
+        let Body::Swim(bytes) = message.body else { panic!("{message:?} is not gossip") };
         self.0.push(format!("{to} {}", hex(&bytes)));
     }
 }

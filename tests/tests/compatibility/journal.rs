@@ -2,6 +2,7 @@
 
 use kv::{
     core::{
+        conditional::Register,
         env::Entry,
         record::Hint,
         ring::Acceptor,
@@ -49,7 +50,9 @@ pub fn entries() -> Samples<Entry> {
         ],
         Collected => [Entry::Collected(SLOT, HORIZON, keys())],
         Hint => [Entry::Hint(NodeId(4), key("a"), Hint::Held(VERSION))],
-        HintsOver => [Entry::HintsOver(NodeId(4), keys())],
+        HintsDropped => [Entry::HintsDropped(NodeId(4), keys())],
+        Register => [Register::to_entry(SLOT, None)],
+        Correction => [kv::wire::decode(&[9, 0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1, 0]).unwrap()],
     })
 }
 

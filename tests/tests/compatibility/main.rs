@@ -1,12 +1,9 @@
-//! Compatibility with each release: its bytes, its data, its Rust API, and its nodes in the same cluster.
+//! Compatibility: the stored data of every release, and the bytes and the nodes of the previous one.
 //!
-//! `cargo verify --all` runs the ignored test of `api`. Those of `semver` and `upgrade` build the releases from the git
-//! history, and `cargo verify --long` runs them.
+//! The tests of `upgrade` build the previous release from the git history, and `cargo verify --long` runs them.
 
 #![allow(clippy::print_stdout, reason = "the test runner captures the output")]
 
-mod aliases;
-mod api;
 mod format_5;
 mod format_6;
 mod golden;
@@ -17,6 +14,5 @@ mod newest_tokio;
 mod protocol_text;
 mod release;
 mod released_data;
-mod semver;
 mod upgrade;
 mod values;

@@ -1,4 +1,4 @@
-//! Golden bytes of peer protocol 16: complete frames, with their lengths and checksums.
+//! Golden bytes of the peer protocol: complete frames, with their lengths and checksums.
 
 use kv::{
     core::{
@@ -157,12 +157,24 @@ fn topology_bodies() -> Samples<TopologyBody> {
     [own, wrap(paxos, TopologyBody::Paxos)].concat()
 }
 
+/// Returns a tagged message with one byte of content. Tests beside each kind pin the bytes of its content.
+fn tagged(tag: u8) -> Body {
+    wire::decode(&[3, 3, 0, tag, 9]).unwrap()
+}
+
 fn messages() -> Samples<Message> {
     let own = samples!(Body {
         KeyRequest => [Body::KeyRequest(KeyRequest::Read { op: OP, key: key("") })],
         Shard => [Body::Shard(ShardBody::Probe { shard: 1, sent: Micros(2) })],
         Topology => [Body::Topology(TopologyBody::Synced)],
-        Gossip => [Body::Gossip(vec![1, 200, 3])],
+        Swim => [Body::Swim(vec![1, 200, 3])],
+        Register => [tagged(1)],
+        Script => [tagged(2)],
+        Batch => [tagged(3)],
+        BatchAck => [tagged(4)],
+        Latency => [tagged(5)],
+        RegisterBundle => [tagged(6)],
+        HybridTime => [tagged(7)],
     });
     let bodies = [
         own,
@@ -191,9 +203,8 @@ fn greetings() -> Samples<Greeting> {
         Form => [Purpose::Form(CLUSTER)],
     });
     wrap(purposes, |purpose| {
-        let mut greeting = Greeting::new(purpose);
-        greeting.protocol = 16;
-        greeting
+        let version = if matches!(purpose, Purpose::Form(_)) { 16 } else { 23 };
+        Greeting::new(version, purpose)
     })
 }
 
@@ -249,7 +260,7 @@ fn every_peer_message_has_its_released_bytes() {
 
 #[test]
 fn every_greeting_has_its_released_bytes() {
-    let decode = |bytes: &[u8]| wire::decode_greeting(payload(bytes)).unwrap();
+    let decode = |bytes: &[u8]| wire::decode_greeting(payload(bytes)).unwrap().0;
     check(include_str!("golden/greetings.txt"), &greetings(), frame_of, decode);
 }
 

@@ -4,7 +4,9 @@ use std::{fs, process::Command};
 
 use tests::process::cargo;
 
-use crate::release::{run, workspace};
+use tests::documents;
+
+use crate::release::run;
 
 const BOUNDED: &str = r#"tokio = { version = "~"#;
 const UNBOUNDED: &str = r#"tokio = { version = "^"#;
@@ -12,9 +14,10 @@ const UNBOUNDED: &str = r#"tokio = { version = "^"#;
 #[test]
 #[ignore = "builds the async examples again; run by `cargo verify --long`"]
 fn async_tests_pass_on_the_newest_tokio() {
-    let root = workspace().join("target/newest-tokio");
+    let root = documents::root().join("target/newest-tokio");
     let copy = root.join("tree");
-    let listing = Command::new("git").args(["ls-files", "-z"]).current_dir(workspace()).output();
+    let listing =
+        Command::new("git").args(["ls-files", "-z"]).current_dir(documents::root()).output();
     let Some(listing) = listing.ok().filter(|output| output.status.success()) else {
         return tests::skip("the newest tokio: this is not a git checkout");
     };
@@ -23,7 +26,7 @@ fn async_tests_pass_on_the_newest_tokio() {
     for file in String::from_utf8(listing.stdout).unwrap().split_terminator('\0') {
         let destination = copy.join(file);
         fs::create_dir_all(destination.parent().unwrap()).unwrap();
-        fs::copy(workspace().join(file), destination).unwrap();
+        fs::copy(documents::root().join(file), destination).unwrap();
     }
 
     let manifest = copy.join("sim/harness/Cargo.toml");

@@ -19,7 +19,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::{
     cluster::{Cluster, PATIENT, connect, local},
-    process::{Process, eventually, orrery, refused},
+    process::{Process, eventually, orrery},
     rings::wait_until_ready,
     session::Session,
 };
@@ -27,8 +27,7 @@ use tests::{
 use crate::{
     golden::unhex,
     journal::entries,
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2},
-    upgrade::{assert_disabled, assert_enabled, journal_format, upgrade},
+    upgrade::{assert_enabled, journal_format},
 };
 
 const MEMBERS: [u16; 4] = [1, 2, 3, 4];
@@ -37,7 +36,7 @@ const CLIENT_PORTS: u16 = 30_460;
 
 /// The settings with which a release wrote its sample.
 struct Sample {
-    release: Release,
+    commit: &'static str,
     /// Member n listens for peers at this port plus n.
     peer_ports: u16,
     max_value: &'static str,
@@ -46,18 +45,19 @@ struct Sample {
 }
 
 const PLAIN: Sample =
-    Sample { release: V0_1_0, peer_ports: 30_470, max_value: "65536", clock_ms: None };
+    Sample { commit: "4475b2b", peer_ports: 30_470, max_value: "65536", clock_ms: None };
 const CONDITIONAL: Sample = Sample {
-    release: V0_1_1,
+    commit: "97f7b88",
     peer_ports: 28_100,
     max_value: "1048576",
     clock_ms: Some(1_798_405_200_000),
 };
-const ZONED: [Sample; 4] = [
-    Sample { release: V0_1_2, clock_ms: Some(1_798_571_400_000), ..CONDITIONAL },
-    Sample { release: V0_2_0, clock_ms: Some(1_798_743_600_000), ..CONDITIONAL },
-    Sample { release: V0_2_1, clock_ms: Some(1_798_895_400_000), ..CONDITIONAL },
-    Sample { release: V0_2_2, clock_ms: Some(1_799_078_400_000), ..CONDITIONAL },
+const ZONED: [Sample; 5] = [
+    Sample { commit: "c9aa626", clock_ms: Some(1_798_571_400_000), ..CONDITIONAL },
+    Sample { commit: "7922b694", clock_ms: Some(1_798_743_600_000), ..CONDITIONAL },
+    Sample { commit: "e91573da", clock_ms: Some(1_798_895_400_000), ..CONDITIONAL },
+    Sample { commit: "56c93570", clock_ms: Some(1_799_078_400_000), ..CONDITIONAL },
+    Sample { commit: "a3a5e919", clock_ms: Some(1_799_420_700_000), ..CONDITIONAL },
 ];
 
 /// The value and the PEXPIRETIME of each key.
@@ -91,12 +91,12 @@ struct Released {
 
 impl Released {
     fn unpack(sample: Sample) -> Self {
-        println!("the sample of {}", sample.release.commit);
+        println!("the sample of {}", sample.commit);
 
         let now_ms = UNIX_EPOCH.elapsed().unwrap().as_millis().cast_signed();
         let offset = sample.clock_ms.map_or(0, |clock_ms| clock_ms - now_ms);
         let clock_offset = format!("--clock-offset-ms={offset}");
-        Self { copy: unpack(sample.release.commit), sample, clock_offset }
+        Self { copy: unpack(sample.commit), sample, clock_offset }
     }
 
     fn limits(&self) -> [&str; 4] {
@@ -210,7 +210,8 @@ pub fn backup_lines(backup: &str) -> BTreeSet<String> {
     let files = fs::read_dir(backup).unwrap().map(|file| file.unwrap().path());
     let parts = files.filter(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
     let lines = parts.flat_map(|path| {
-        let text = fs::read_to_string(&path).unwrap();
+        // A new backup has the newest format.
+        let text = fs::read_to_string(&path).unwrap().replacen(r#"_backup":3"#, r#"_backup":4"#, 1);
         let name = path.file_name().unwrap().display();
         text.lines().rev().skip(1).map(|line| format!("{name}: {line}")).collect::<Vec<_>>()
     });
@@ -228,9 +229,9 @@ fn released_journals_are_intact_and_hold_every_kind_of_entry() {
         scan(&journal).unwrap().entries(|entry| found.push(entry)).unwrap();
     }
     let kinds = found.iter().map(discriminant).collect::<Vec<_>>();
-    // Format 4 ends with `HintsOver`.
+    // Format 4 ends with `HintsDropped`.
     let samples = entries();
-    let last = samples.iter().rposition(|(_, entry)| matches!(entry, Entry::HintsOver(..)));
+    let last = samples.iter().rposition(|(_, entry)| matches!(entry, Entry::HintsDropped(..)));
     for (name, entry) in &samples[..=last.unwrap()] {
         assert!(kinds.contains(&discriminant(entry)), "no journal has an entry like {name}");
     }
@@ -248,22 +249,7 @@ fn released_data_directories_serve_every_key_and_give_the_same_backup() {
 }
 
 #[test]
-fn upgrade_is_refused_while_gc_grace_rules_out_conditional_writes() {
-    let _lock = lock_ports(CLIENT_PORTS);
-    let released = Released::unpack(PLAIN);
-    let mut nodes = MEMBERS.map(|member| released.start_with(member, &["--gc-grace", "30s"]));
-    for node in nodes.iter_mut() {
-        drop(wait_until_ready(node));
-    }
-    nodes[0].logs("conditional writes are unavailable");
-    let address = local(CLIENT_PORTS + 1).to_string();
-    let names_the_cause = || refused(&["upgrade", "--connect", &address]).contains("--gc-grace");
-    eventually("a refusal that names the setting", || names_the_cause().then_some(()));
-    assert_eq!(journal_format(Path::new(&released.path("n1"))), 4);
-}
-
-#[test]
-fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
+fn released_cluster_gets_conditional_writes_and_the_newest_format_by_itself() {
     let _lock = lock_ports(CLIENT_PORTS);
     let released = Released::unpack(PLAIN);
     let mut nodes = MEMBERS.map(|member| released.start(member));
@@ -273,9 +259,8 @@ fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
     let address = local(CLIENT_PORTS + 1);
     let formats = || MEMBERS.map(|n| journal_format(Path::new(&released.path(&format!("n{n}")))));
     let mut session = Session::open(address).unwrap();
-    assert_disabled(&mut session);
-    assert_eq!(formats(), [4; 4]);
-    upgrade(address);
+    succeeds(&["upgrade", "--connect", &address.to_string()]);
+    session.wait_for("SET counter 0", "OK");
     for member in MEMBERS {
         let mut session = Session::open(local(CLIENT_PORTS + member)).unwrap();
         assert_enabled(&mut session, member);
@@ -284,7 +269,7 @@ fn released_cluster_gets_conditional_writes_and_new_formats_only_by_upgrade() {
     session.expect(&[("SET text:0 other NX GET", "written after its tombstone was purged")]);
     session.expect(&[("APPEND expires:0 !", "8"), ("PEXPIRETIME expires:0", "4102444800000")]);
     nodes.iter_mut().for_each(Process::kill);
-    assert_eq!(formats(), [5; 4]);
+    assert_eq!(formats(), [6; 4]);
     let mut nodes = MEMBERS.map(|member| released.start(member));
     for node in nodes.iter_mut() {
         drop(wait_until_ready(node));

@@ -126,7 +126,10 @@ fn process_without_a_node_certificate_cannot_join_or_learn_the_ring() {
     let mut peer = stream(cluster.peer_address(0));
     let mut greeting = Vec::new();
     let ring = kv::core::ring::Ring::form(&["other:1".into()], 1, 16).unwrap();
-    wire::encode(&Greeting::new(Purpose::Form(ring.cluster())), &mut greeting);
+    wire::encode(
+        &Greeting::new(wire::PROBE_PROTOCOL, Purpose::Form(ring.cluster())),
+        &mut greeting,
+    );
     peer.write_all(&greeting).unwrap();
     assert_eq!(read_all(&peer), [0x15, 3, 3, 0, 2, 2, 70]);
     let mut no_certificate = Client::tls(cluster.peer_address(0), &files.path("certs/ca.crt"));

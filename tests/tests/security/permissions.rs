@@ -8,7 +8,8 @@ use std::{
 
 use kv::resp::table::{
     COMMANDS,
-    spec::{CommandId, CommandSpec},
+    spec::CommandSpec,
+    verb::{CommandId, Verb},
 };
 use rustix::process::Signal;
 use tests::{
@@ -73,7 +74,7 @@ fn expected(spec: &CommandSpec, user: Option<&str>, key: &str) -> String {
         _ if ["auth", "hello", "quit", "reset"].contains(&spec.name) => "allowed".into(),
         None => NOAUTH.into(),
         Some("reader") if !is_in("@read") || is_in("@admin") => no_command,
-        Some("app") if is_in("@admin") || spec.word == CommandId::Flush => no_command,
+        Some("app") if is_in("@admin") || spec.verb == Verb::Basic(CommandId::Flush) => no_command,
         Some("app") if spec.keys.is_some() && !key.starts_with("app:") => NO_KEY.into(),
         Some(_) => "allowed".into(),
     }
@@ -100,7 +101,7 @@ fn every_command_is_checked_for_every_user_as_in_redis() {
                 checked += 1;
                 let theirs = redis.as_ref().and_then(|(_, at)| verdict(*at, user, &encode(&line)));
                 // In Redis, FLUSHALL is not in @admin.
-                let differs = spec.word == CommandId::Flush && user == Some("app");
+                let differs = spec.verb == Verb::Basic(CommandId::Flush) && user == Some("app");
                 if let Some(theirs) = theirs.filter(|_| !differs) {
                     assert_eq!(ours, theirs, "{user:?} {line}");
                     compared += 1;

@@ -12,7 +12,7 @@ use kv::{
         types::NodeId,
     },
     resp::codec::reply,
-    wire::{self, Greeting, Hello, PROTOCOL, Purpose, Refusal, Welcome},
+    wire::{self, Greeting, Hello, NEWEST_PROTOCOL, Purpose, Refusal, Welcome},
 };
 use redis::{Commands as _, Connection};
 use tests::{
@@ -153,26 +153,29 @@ fn handshake_with_old_protocol_or_wrong_identity_is_rejected() {
         let from = NodeId(from);
         let to = NodeId(to);
         let address = second.clone();
-        Greeting::new(Purpose::Link(Hello {
-            cluster,
-            from,
-            to,
-            instance: 5,
-            address,
-            client: "127.0.0.1:1".into(),
-        }))
+        Greeting::new(
+            NEWEST_PROTOCOL,
+            Purpose::Link(Hello {
+                cluster,
+                from,
+                to,
+                instance: 5,
+                address,
+                client: "127.0.0.1:1".into(),
+            }),
+        )
     };
-    let mut older = hello(ours, 2, 1);
-    older.protocol -= 1;
-    let mut too_old = Vec::new();
-    wire::encode(&older, &mut too_old);
+    let mut newer = hello(ours, 2, 1);
+    newer.protocol += 1;
+    let mut too_new = Vec::new();
+    wire::encode(&newer, &mut too_new);
     let current = |greeting: Greeting| mock_peer::greeting(greeting.purpose);
     let mut elsewhere = hello(ours, 2, 1);
     if let Purpose::Link(hello) = &mut elsewhere.purpose {
         hello.address = "elsewhere:1".into();
     }
     for (greeting, refusal) in [
-        (too_old, Refusal::Protocol(PROTOCOL)),
+        (too_new, Refusal::Protocol(NEWEST_PROTOCOL)),
         (current(hello(theirs, 2, 1)), Refusal::Cluster(ours)),
         (current(hello(ours, 9, 2)), Refusal::Identity),
         (current(hello(ours, 1, 1)), Refusal::Identity),

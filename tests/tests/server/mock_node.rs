@@ -1,4 +1,4 @@
-//! The command line against a node with fixed replies, such as those of an earlier release.
+//! The command line against a node with fixed replies.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -7,7 +7,7 @@ use std::{
 };
 
 use kv::core::env::Failure;
-use serde_json::{Value, json};
+use serde_json::json;
 use tests::process::{failure_code, orrery};
 
 /// Starts a node that sends the encoded reply of each command name, and returns its address.
@@ -35,43 +35,32 @@ fn bulk(text: &str) -> String {
 }
 
 /// Returns the reply to RING of a member without pending work, with this readiness.
-fn idle_ring(ready: Option<bool>) -> String {
+fn idle_ring(ready: bool) -> String {
     let member = json!({ "id": "n1", "address": "a:1", "state": "Active", "tokens": 1, "slots": 1, "share": 1.0 });
-    let mut ring = json!({
+    let ring = json!({
         "cluster": "c", "epoch": 1, "joint": false, "replication": 1, "node": "n1", "serves": true,
         "released": false, "members": [member], "slots_to_pull": 0, "slots_to_hand_over": 0,
-        "peers_to_compare": [], "records_behind": 0,
+        "peers_to_compare": [], "records_behind": 0, "conditional_writes": true, "max_key": 1, "max_value": 1,
+        "rebalancing": false, "awaits_zones": false, "layout": "0", "ready": ready,
     });
-    if let Some(ready) = ready {
-        ring["ready"] = Value::Bool(ready);
-    }
     bulk(&ring.to_string())
 }
 
 #[test]
-fn ring_wait_needs_readiness_from_ring_or_else_from_info() {
-    let denied = "-NOPERM this user may not run INFO\r\n".to_string();
-    for (ready, info, expected_code, expected) in [
-        (Some(true), denied.clone(), 0, "n1 is settled"),
-        (Some(false), denied.clone(), 1, "; not ready"),
-        (None, bulk("health:ok\r\nready:1\r\n"), 0, "n1 is settled"),
-        (None, bulk("health:ok\r\nready:0\r\n"), 1, "; not ready"),
-        (None, bulk("health:clock_skew\r\nready:0\r\n"), 1, "(not serving: clock_skew)"),
-        (None, bulk("health:disk_stalled\r\n"), 1, "(not serving: disk_stalled)"),
-        (None, bulk("node:n1\r\n"), 0, "its readiness is unknown"),
-        (None, denied, 0, "its readiness is unknown"),
-    ] {
-        let address = mock_node(vec![("RING", idle_ring(ready)), ("INFO", info.clone())]);
+fn ring_wait_needs_readiness() {
+    for (ready, expected_code, expected) in [(true, 0, "n1 is settled"), (false, 1, "; not ready")]
+    {
+        let address = mock_node(vec![("RING", idle_ring(ready))]);
         let (code, _, message) =
             orrery(&["ring", "--wait", "--timeout", "1ms", "--connect", &address]);
-        assert_eq!(code, Some(expected_code), "{ready:?}, {info:?}: {message}");
-        assert!(message.contains(expected), "{ready:?}, {info:?}: {message}");
+        assert_eq!(code, Some(expected_code), "{message}");
+        assert!(message.contains(expected), "{message}");
     }
 }
 
 #[test]
 fn ring_timeout_implies_wait() {
-    let address = mock_node(vec![("RING", idle_ring(Some(false)))]);
+    let address = mock_node(vec![("RING", idle_ring(false))]);
     assert_eq!(orrery(&["ring", "--connect", &address]).0, Some(0));
 
     let (code, _, message) = orrery(&["ring", "--timeout", "1ms", "--connect", &address]);

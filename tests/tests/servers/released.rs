@@ -22,6 +22,12 @@ fn unmodified_redis_loses_the_write_that_56c93570_saved() {
     assert_loses_the_saved_write("56c93570");
 }
 
+#[test]
+#[ignore = "installs Redis; run by `cargo verify --all`"]
+fn unmodified_redis_loses_the_write_that_a3a5e919_saved() {
+    assert_loses_the_saved_write("a3a5e919");
+}
+
 fn assert_loses_the_saved_write(release: &str) {
     let Some(simulation) = Simulation::new("redis-everysec", &["redis-server"]) else { return };
     let stored = root().join("sim/programs/tests/released").join(release);

@@ -258,7 +258,7 @@ fn restore_counts_superseded_records_and_flags_bring_them_back() {
         ["records", "restored", "rewritten", "superseded", "superseded_by_delete"]
             .map(|field| json[field].as_u64().unwrap())
     };
-    assert_eq!(counts("--anew"), [601, 0, 0, 601, 599]);
+    assert_eq!(counts("--as-new-writes"), [601, 0, 0, 601, 599]);
 
     assert_eq!(counts("--undelete"), [601, 599, 599, 2, 0]);
     let original = expected.insert("k1".into(), Some("newer".into())).unwrap();

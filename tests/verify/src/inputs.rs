@@ -18,7 +18,7 @@ const READS: &[(&str, &[&str])] = &[
     ("fuzz/fuzz_targets/raft.rs", &["sim/harness/examples"]),
     ("fuzz/fuzz_targets/ring.rs", &["tests/src/fuzz/ring.rs"]),
     ("kv/examples", &["tests/src/cargo.rs"]),
-    ("sim/async-example/tests/services", &["sim/async-example/tests", "tests/frozen"]),
+    ("sim/async-example/tests/services", &["sim/async-example/tests"]),
     ("sim/harness/examples/raft.rs", &["sim/harness/tests/raft_bugs/textbook"]),
     ("sim/harness/src", &["sim/harness/examples/async"]),
     ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
@@ -32,11 +32,9 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/programs/tests/front/omissions.rs", &["docs/reference/scenarios.md"]),
     ("sim/programs/tests/front/races", &["sim/programs/benchmark/races/programs"]),
     ("sim/tests/all", &["deploy/sweep", "fuzz/corpus", "sim/bugs", "sim/regressions"]),
-    ("tests/frozen/common.rs", &["tests/frozen"]),
     ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),
     // It builds this example with each program, for the sake of its features.
     ("tests/src/process.rs", &["kv/examples/client.rs"]),
-    ("tests/tests/compatibility", &["tests/frozen"]),
     ("tests/tests/corpora.rs", &["fuzz/corpus"]),
     (
         "tests/tests/operations",

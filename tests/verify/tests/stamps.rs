@@ -82,7 +82,6 @@ impl Checkout {
 fn may_be_a_target(file: &Path) -> bool {
     let directory = file.parent().unwrap();
     let is_in_target_directory = directory.ends_with("src/bin")
-        || directory.ends_with("frozen")
         || directory.ends_with("tests") && directory.with_file_name("Cargo.toml").exists();
     file.ends_with("lib.rs")
         || file.ends_with("main.rs")
@@ -97,7 +96,7 @@ fn set(names: &str) -> BTreeSet<String> {
 fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
     let store = format!("{STORE_STEPS} {SIMULATION_STEPS}");
     let harness = "unit-harness test-harness test-hooks test-examples";
-    let programs = "unit-programs test-programs unmodified reports test-frozen api doctest";
+    let programs = "unit-programs test-programs unmodified reports doctest";
     let harness_users = format!("{harness} {programs} {SIMULATION_STEPS} test-disks async");
 
     let checkout = Checkout::new();
@@ -105,7 +104,7 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
     for (directory, dependents, others) in [
         (
             "kv/src",
-            &*format!("{store} test-disks test-frozen unmodified api"),
+            &*format!("{store} test-disks unmodified"),
             &*format!("{harness} test-programs async"),
         ),
         ("sim/harness/src", &harness_users, STORE_STEPS),
@@ -115,7 +114,7 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
             &format!("{programs} fuzz fuzz-sim"),
             &format!("{} {harness} test-disks", store.replace("fuzz-sim", "")),
         ),
-        ("sim/hooks/src", "test-hooks async api", &store),
+        ("sim/hooks/src", "test-hooks async", &store),
         ("sim/raft-example/src", "test-examples", &store),
         ("sim/async-example/src", "async clippy-async format-async", &store),
         ("sim/async-example/benchmark/src", "format-async", "async"),
@@ -124,11 +123,10 @@ fn edit_to_each_crate_reruns_its_dependents_and_spares_the_others() {
         ("sim/planted/src", "unit-planted unit-mutants patches", STORE_STEPS),
         ("sim/mutants/src", "unit-mutants", &store),
         ("sim/redis-model/src", "mix test-redis-conformance unit-tests", "unit-kv loom"),
-        ("model/src", "model commands api", "mix simulation unit-kv"),
+        ("model/src", "model commands", "mix simulation unit-kv"),
         ("tests/src", "unit-tests test-cluster test-disks clients fuzz", "unit-kv mix"),
         ("tests/tests/cluster", "test-cluster", "test-server unit-tests"),
         ("tests/disks/tests", "test-disks", &store),
-        ("tests/frozen", "test-frozen clippy-sim clippy-async", "mix test-cluster"),
         ("tests/source/src", "manual manual-sim", "unit-kv mix"),
         ("tests/verify/src", "unit-verify test-verify", "unit-kv mix"),
         ("fuzz/corpus", "test-corpora simulation", "unit-kv mix"),
@@ -161,7 +159,7 @@ fn edit_to_a_page_reruns_only_its_readers() {
 fn unknown_path_manifest_or_toolchain_reruns_every_step() {
     let checkout = Checkout::new();
     let all = checkout.run_all();
-    for path in ["sim/new/file", "tests/frozen/Cargo.toml", "Cargo.lock", ".cargo/config.toml"] {
+    for path in ["sim/new/file", "tests/disks/Cargo.toml", "Cargo.lock", ".cargo/config.toml"] {
         assert_eq!(checkout.run_all_after_editing(path), all, "{path}");
     }
     assert_eq!(checkout.run("true", &["--all"], &[("RUSTC", env!("CARGO"))]), all);

@@ -107,19 +107,7 @@ fn names(tier: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn released_step_names_still_select_steps() {
-    let released = "format clippy unit doctest processes mix simulation model loom clients tools unmodified \
-        clippy-core doc fuzz api commands sweep-tests clippy-sim doc-sim fuzz-sim patches clippy-loom format-async async \
-        clippy-async sweep-levels model-large sweep hunt servers bugs loom-deep clients-rust campaigns benchmarks \
-        bug-commands standalone package deb manifests upgrade third-party cpython semver async-libs tokio-newest async-flag \
-        real-nodes mix-sample model-sample loom-sample regressions engines test-programs test-harness unit-planted \
-        runners";
-    let (_, _, error) = verify("true", &["--only", "nothing"], &[]);
-    let (_, choices) = error.trim().split_once("choose from ").unwrap();
-    for name in released.split_whitespace() {
-        assert!(choices.split(", ").any(|choice| choice == name), "{name}");
-    }
-
+fn group_selects_its_steps() {
     assert!(names(&["--only", "unit"]).contains(&"unit-harness".into()));
     assert!(names(&["--only", "processes"]).contains(&"test-cluster".into()));
 }

@@ -46,7 +46,6 @@ impl BackupArgs {
 pub fn run(args: &BackupArgs) -> Result<bool> {
     let mut reader = ClusterReader::connect(&args.node.connect, args.timeout)?;
     let cluster = reader.cluster.clone();
-    let conditional_writes = reader.has_conditional_writes;
     let parts = BackupDir::create(&args.dir)?;
     let dir_name = Escaped(args.dir.display());
     let total_parts = BackupDir::all().count();
@@ -77,7 +76,7 @@ pub fn run(args: &BackupArgs) -> Result<bool> {
             values += chunk.iter().filter(|(_, record)| record.value.is_some()).count();
             Ok(chunk)
         });
-        parts.write((&cluster, conditional_writes), &slots, chunks)?;
+        parts.write(&cluster, &slots, chunks)?;
         progress.show(&format_args!("file {} of {total_parts}, {records} records", index + 1));
     }
     progress.end();

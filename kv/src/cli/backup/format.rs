@@ -28,8 +28,6 @@ use crate::{
 /// The newest format version. All earlier ones are readable: 1 has only UTF-8 data, 2 has no expiry times, and 3 has no
 /// versions with a step.
 const FORMAT_VERSION: u32 = 4;
-/// The version for a cluster without conditional writes, which the previous release can restore.
-const BASE_FORMAT_VERSION: u32 = 3;
 const SLOTS_PER_PART: u16 = 256;
 /// Maximum line length: enough for the largest key and value that any node accepts, escaped.
 const MAX_LINE_BYTES: u64 = 8 * 1024 * 1024;
@@ -183,7 +181,7 @@ impl BackupDir {
     /// An I/O operation fails, or `records` yields an error.
     pub fn write(
         &self,
-        (cluster, has_conditional_writes): (&str, bool),
+        cluster: &str,
         slots: &RangeInclusive<u16>,
         records: impl Iterator<Item = Result<Vec<(Key, Record)>>>,
     ) -> Result<()> {
@@ -200,11 +198,7 @@ impl BackupDir {
         let first_slot = *slots.start();
         let last_slot = *slots.end();
         let header = Header {
-            orrery_backup: if has_conditional_writes {
-                FORMAT_VERSION
-            } else {
-                BASE_FORMAT_VERSION
-            },
+            orrery_backup: FORMAT_VERSION,
             cluster: cluster.into(),
             first_slot,
             last_slot,
@@ -339,7 +333,7 @@ mod tests {
         ];
         let (chunk, others) = records.split_at(2);
         let chunk = [chunk, &[], others].map(|chunk| Ok(chunk.to_vec()));
-        parts.write(("c1", false), &(0..=255), chunk.into_iter()).unwrap();
+        parts.write("c1", &(0..=255), chunk.into_iter()).unwrap();
         assert_eq!(read_all(&parts).unwrap(), records);
         let path = parts.path(&(0..=255));
         let bytes = fs::read(&path).unwrap();
@@ -372,11 +366,10 @@ mod tests {
         assert!(error_of(BackupDir::open(dir.path())).contains("contains no backup"));
         let parts = BackupDir::create(dir.path()).unwrap();
         assert!(error_of(BackupDir::create(dir.path())).contains("is locked by another backup"));
-        let fails =
-            parts.write(("c1", false), &(0..=255), [Err(anyhow::anyhow!("injected"))].into_iter());
+        let fails = parts.write("c1", &(0..=255), [Err(anyhow::anyhow!("injected"))].into_iter());
         assert_eq!(fails.unwrap_err().to_string(), "injected");
         assert!(error_of(BackupDir::open(dir.path())).contains("contains no backup"));
-        parts.write(("c1", false), &(0..=255), [].into_iter()).unwrap();
+        parts.write("c1", &(0..=255), [].into_iter()).unwrap();
         assert!(error_of(BackupDir::open(dir.path())).contains("(1 of 64 files)"));
     }
 
@@ -390,7 +383,7 @@ mod tests {
         let part = parts.path(&(0..=255));
         fs::write(&other, "untouched").unwrap();
         symlink(&other, part.with_extension("unfinished")).unwrap();
-        parts.write(("c1", false), &(0..=255), [].into_iter()).unwrap();
+        parts.write("c1", &(0..=255), [].into_iter()).unwrap();
         let mode = |path: &Path| fs::symlink_metadata(path).unwrap().mode() & 0o777;
         assert_eq!((mode(&dir), mode(&part)), (0o700, 0o600));
         assert_eq!(fs::read(&other).unwrap(), b"untouched");

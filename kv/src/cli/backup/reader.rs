@@ -34,12 +34,9 @@ const RING_SETTLE_TIME: Duration = Duration::from_secs(10);
 struct Ring {
     cluster: String,
     epoch: u64,
-    replication: usize,
     members: Vec<Member>,
-    #[serde(default)]
-    conditional_writes: bool,
-    /// The members of each old replica set. Nodes of earlier releases do not report them.
-    replica_sets: Option<Vec<String>>,
+    /// The members of each old replica set.
+    replica_sets: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -52,25 +49,11 @@ struct Member {
 impl Ring {
     /// Says which slots lack a majority of their replicas without these members, if any do.
     fn lacks_quorum(&self, unreachable: &BTreeSet<String>) -> Option<String> {
-        let Some(sets) = &self.replica_sets else {
-            let limit = self.max_unreachable();
-            return (unreachable.len() > limit)
-                .then(|| format!("at most {limit} may be unreachable"));
-        };
-        let lacking = sets.iter().find(|set| {
+        let lacking = self.replica_sets.iter().find(|set| {
             let missing = set.split(' ').filter(|id| unreachable.contains(*id)).count();
             2 * missing >= set.split(' ').count()
         });
         lacking.map(|set| format!("the slots on {set} need a majority of these"))
-    }
-
-    /// Returns how many members may be unreachable, whichever they are, while every slot still has a majority of its replicas.
-    fn max_unreachable(&self) -> usize {
-        let count = |other: &str| self.members.iter().filter(|m| m.state != other).count();
-        let stay = |m: &&Member| m.state != "Leaving" && m.state != "Evicted";
-        // During a membership change, use the smaller of the old and the new member sets.
-        let fewest = count("Joining").min(self.members.iter().filter(stay).count());
-        (self.replication.min(fewest).max(1) - 1) / 2
     }
 }
 
@@ -81,7 +64,6 @@ pub struct ClusterReader<'a> {
     connect: &'a ConnectArgs,
     timeout: Duration,
     pub cluster: String,
-    pub has_conditional_writes: bool,
     /// The client addresses from which the ring is requested. The first is that of the last node that replied.
     contacts: VecDeque<String>,
     /// Open connections, by client address.
@@ -106,16 +88,13 @@ impl<'a> ClusterReader<'a> {
             connect,
             timeout,
             cluster: String::new(),
-            has_conditional_writes: false,
             contacts: VecDeque::from([connect.address().into()]),
             connections: BTreeMap::new(),
             skipped: BTreeSet::new(),
             unreachable: BTreeSet::new(),
             slots_per_read: 1,
         };
-        let ring = reader.ring()?;
-        reader.cluster = ring.cluster;
-        reader.has_conditional_writes = ring.conditional_writes;
+        reader.cluster = reader.ring()?.cluster;
         Ok(reader)
     }
 

@@ -73,7 +73,7 @@ impl<'a> AdminClient<'a> {
     /// Polls a node that may not be up yet. Fails only if waiting longer cannot help.
     fn poll(&mut self, until: Instant) -> Result<PollResult> {
         Ok(match self.request_until("RING", until) {
-            Ok(RespValue::Bytes(text)) => self.add_readiness(serde_json::from_slice(&text)?, until),
+            Ok(RespValue::Bytes(text)) => PollResult::View(serde_json::from_slice(&text)?),
             Ok(RespValue::Error(error)) if Cause::of(&error) == Some(Cause::NotReady) => {
                 self.connection = None;
                 PollResult::NotReady(error)
@@ -82,22 +82,6 @@ impl<'a> AdminClient<'a> {
             Err(error) if error.is::<AccessDenied>() => return Err(error),
             Err(error) => PollResult::NotReady(format!("{error:#}")),
         })
-    }
-
-    /// Completes the view of a node that reports its readiness only in INFO, once nothing else prolongs the wait.
-    fn add_readiness(&mut self, mut view: Box<View>, until: Instant) -> PollResult {
-        if view.ready.is_some() || !view.is_settled() {
-            return PollResult::View(view);
-        }
-
-        match self.request_until("INFO", until) {
-            Ok(RespValue::Bytes(info)) => view.read_readiness(&String::from_utf8_lossy(&info)),
-            Ok(other) => return PollResult::NotReady(error_message(other)),
-            // The command needs only the permission for RING, so the readiness stays unknown.
-            Err(error) if error.is::<AccessDenied>() => {}
-            Err(error) => return PollResult::NotReady(format!("{error:#}")),
-        }
-        PollResult::View(view)
     }
 
     pub fn view(&mut self) -> Result<View> {
@@ -218,12 +202,6 @@ pub fn wait_until_settled(node: &mut AdminClient<'_>, timeout: Duration) -> Resu
     loop {
         match node.poll(until)? {
             PollResult::View(view) if view.is_settled() => {
-                if view.ready.is_none() {
-                    print_diagnostic(&format_args!(
-                        "warning: {} runs an earlier release, and its readiness is unknown; check it with PING",
-                        view.node
-                    ));
-                }
                 reporter.report(format!("{} is settled", view.node));
                 return Ok(());
             }

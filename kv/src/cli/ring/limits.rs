@@ -32,7 +32,8 @@ pub fn run(LimitsArgs { max_key, max_value, change }: &LimitsArgs) -> Result<boo
     if change.no_wait {
         return node.finish("requested to raise the limits");
     }
-    let is_raised = |view: &View| view.max_key >= *max_key && view.max_value >= *max_value;
+    let is_raised =
+        |view: &View| Some(view.max_key) >= *max_key && Some(view.max_value) >= *max_value;
     // A membership change that was decided first only delays this one.
     let retry = |view: &View| {
         if view.joint || view.awaits_zones || is_raised(view) {
@@ -42,6 +43,6 @@ pub fn run(LimitsArgs { max_key, max_value, change }: &LimitsArgs) -> Result<boo
         }
     };
     let view = follow(&mut node, &[], retry, is_raised).map_err(FollowError::into_error)?;
-    let [key, value] = [view.max_key, view.max_value].map(Option::unwrap_or_default);
-    node.finish(&format!("the limits are --max-key {key} and --max-value {value}"))
+    let View { max_key, max_value, .. } = view;
+    node.finish(&format!("the limits are --max-key {max_key} and --max-value {max_value}"))
 }

@@ -292,15 +292,12 @@ pub fn cancel(args: &ChangeArgs) -> Result<bool> {
 /// `orrery upgrade`.
 pub fn upgrade(args: &ChangeArgs) -> Result<bool> {
     let mut node = AdminClient::new(&args.node);
-    let command = ["RING", "UPGRADE"].map(String::from);
-    node.reconfigure(&command)?;
     if args.no_wait {
-        return node.finish("requested to enable conditional writes");
+        node.change(&["RING", "UPGRADE"])?;
+        return node.finish("the members enable conditional writes by themselves");
     }
 
-    // A membership change that was decided first only delays this one.
-    let retry = |view: &View| if view.joint { Vec::new() } else { command.to_vec() };
-    follow(&mut node, &[], retry, |view| view.conditional_writes)
+    follow(&mut node, &[], |_| Vec::new(), |view| view.conditional_writes)
         .map_err(FollowError::into_error)?;
     node.finish("conditional writes are enabled")
 }

@@ -335,7 +335,8 @@ mod tests {
         };
         let view = json!({
             "cluster": "c", "epoch": epoch, "joint": false, "replication": 1, "node": "n1", "serves": true,
-            "released": false, "members": [member("n1"), member("n2")], "slots_to_pull": 0, "slots_to_hand_over": 0,
+            "conditional_writes": true, "max_key": 1, "max_value": 1, "rebalancing": false, "awaits_zones": false,
+            "layout": "0", "ready": true, "released": false, "members": [member("n1"), member("n2")], "slots_to_pull": 0, "slots_to_hand_over": 0,
             "peers_to_compare": [], "records_behind": 0,
         });
         serde_json::from_value(view).unwrap()

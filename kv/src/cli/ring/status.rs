@@ -22,23 +22,19 @@ pub struct View {
     pub peers_to_compare: Vec<String>,
     pub records_behind: u64,
     pub join_error: Option<String>,
-    /// Nodes of the previous release do not report it.
     pub blocked: Option<Blocked>,
-    #[serde(default)]
     pub conditional_writes: bool,
-    pub max_key: Option<u64>,
-    pub max_value: Option<u64>,
-    #[serde(default)]
+    pub max_key: u64,
+    pub max_value: u64,
     pub rebalancing: bool,
-    #[serde(default)]
     pub awaits_zones: bool,
     pub zone_summary: Option<String>,
     /// Why a dead member is not evicted.
     pub held_back: Option<String>,
     /// A hash of the old replica sets.
-    pub layout: Option<String>,
-    /// Whether the node is ready, as for /readyz. Nodes up to 0.2.2 report it only in INFO.
-    pub ready: Option<bool>,
+    pub layout: String,
+    /// Whether the node is ready, as for /readyz.
+    pub ready: bool,
     /// Why the node is not ready.
     pub not_ready: Option<String>,
 }
@@ -85,19 +81,7 @@ impl MemberView {
 impl View {
     /// Returns whether the change in progress in this view has completed by `later`.
     pub fn change_completed_by(&self, later: &View) -> bool {
-        if let (Some(before), Some(after)) = (&self.layout, &later.layout) {
-            return before != after;
-        }
-
-        // A node of an earlier release shows it only for members that join or depart.
-        let is_member =
-            |member: &MemberView| later.members.iter().any(|other| other.id == member.id);
-        let is_done = |member: &MemberView| match member.state.as_str() {
-            "Joining" => is_member(member),
-            "Active" => false,
-            _ => !is_member(member),
-        };
-        self.members.iter().any(is_done)
+        self.layout != later.layout
     }
 
     /// Returns whether a part of the change in progress in this view is also in progress in `later`.
@@ -155,17 +139,6 @@ impl View {
         self.members.iter().any(|member| member.id == node.to_string() && member.is_down())
     }
 
-    /// Takes the readiness from a reply to INFO. The oldest releases report only their health there, or neither.
-    pub(super) fn read_readiness(&mut self, info: &str) {
-        let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
-        let health = field("health:");
-        let is_healthy = health.map(|health| health == "ok");
-        self.ready = field("ready:").map(|ready| ready == "1").or(is_healthy);
-
-        let unhealthy = health.filter(|_| is_healthy == Some(false));
-        self.not_ready = unhealthy.map(|health| format!("not serving: {health}"));
-    }
-
     /// Returns whether another member may be stopped: all are alive, no change is in progress, and the node is an active,
     /// ready member with nothing to pull, hand over or repair. A node that is not serving may have a stale ring and be about to rejoin.
     pub fn is_settled(&self) -> bool {
@@ -173,7 +146,7 @@ impl View {
         let is_member = self.members.iter().any(is_active);
         let moves_nothing = self.slots_to_pull + self.slots_to_hand_over == 0;
         let is_final = !self.joint && !self.awaits_zones;
-        let is_ready = self.serves && self.ready != Some(false);
+        let is_ready = self.serves && self.ready;
         let are_all_alive = self.members.iter().all(MemberView::is_alive);
         is_member && is_ready && is_final && are_all_alive && moves_nothing && !self.is_behind()
     }
@@ -301,12 +274,12 @@ impl View {
         }
     }
 
-    /// Describes why the node is not ready. Empty if it is, or does not report that.
+    /// Describes why the node is not ready. Empty if it is.
     fn readiness(&self) -> String {
         match (self.ready, &self.not_ready) {
-            (Some(false), Some(reason)) => format!("; not ready ({reason})"),
-            (Some(false), None) => "; not ready".into(),
-            (Some(true) | None, _) => String::new(),
+            (false, Some(reason)) => format!("; not ready ({reason})"),
+            (false, None) => "; not ready".into(),
+            (true, _) => String::new(),
         }
     }
 

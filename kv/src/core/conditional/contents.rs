@@ -22,8 +22,7 @@ pub(super) const BATCH_LIFETIME: Micros = Micros::from_millis(5_000);
 
 /// Replies beyond this size are not kept in the register. A batch that is submitted again then times out.
 const MAX_KEPT_REPLY_BYTES: usize = 8 * 1024;
-/// A batch is split once its results or replies reach this size. Coordinators of earlier releases need every reply, and
-/// their batches stay below it.
+/// A batch is split once its results or replies reach this size.
 const SPLIT_BATCH_BYTES: usize = 512 * 1024;
 /// The approximate size of a reply or a pending record, without its bytes.
 const ITEM_OVERHEAD_BYTES: usize = 16;

@@ -8,7 +8,6 @@ use super::{
     contents::Batch,
     env::RegisterEnv,
     message::RegisterBody,
-    operation::max_value_bytes,
     small_map::SmallList,
     state::{
         Assignment, MAX_BATCH_COMMANDS, QueuedCommand, Registers, Submission, client_of, elapsed,
@@ -107,25 +106,16 @@ impl Registers {
             return;
         }
 
-        // Fill the batch up to the size of a message. Its results may be larger than its commands, which is allowed
-        // only if the proposer splits batches.
+        // Fill the batch up to the size of a message. If its results are larger, the proposer splits it.
         let proposer = self.proposer_of(slot, env);
-        let limits = self.ring.limits();
         let mut requests = SmallList::new();
         let mut commands = Vec::with_capacity(queued.len().min(knob!(MAX_BATCH_COMMANDS)));
-        let mut may_overflow = false;
         let mut bytes = 0;
-        let mut max_result_bytes = 0;
         while commands.len() < knob!(MAX_BATCH_COMMANDS)
             && bytes < max_message_bytes()
-            && (max_result_bytes < max_message_bytes()
-                || may_overflow
-                || env.splits_batches(proposer))
             && let Some(QueuedCommand { id, command, arrived_at }) = queued.pop_front()
         {
-            may_overflow = max_result_bytes >= max_message_bytes();
             bytes += command.weight(0);
-            max_result_bytes += command.weight(limits.value).max(max_value_bytes(&limits));
             requests.push((id, arrived_at));
             commands.push(command);
         }
@@ -139,8 +129,7 @@ impl Registers {
         let since = env.uptime();
         let resend = self.backoff(&batch, env);
         let assignment = Assignment { proposer, since };
-        let submission =
-            Submission { batch, requests, may_overflow, since, assignment, resend, queued };
+        let submission = Submission { batch, requests, since, assignment, resend, queued };
         self.submit(slot, &submission, env);
         self.submissions.insert(slot, submission);
     }
@@ -159,11 +148,8 @@ impl Registers {
     }
 
     fn submit(&self, slot: Slot, submission: &Submission, env: &mut impl RegisterEnv) {
-        let Submission { batch, assignment: Assignment { proposer, .. }, may_overflow, .. } =
-            submission;
-        if !may_overflow || env.splits_batches(*proposer) {
-            self.send(*proposer, RegisterBody::Submit(slot, batch.clone()), env);
-        }
+        let body = RegisterBody::Submit(slot, submission.batch.clone());
+        self.send(submission.assignment.proposer, body, env);
     }
 
     /// Replies to the commands of a batch that have run, and submits the next one.

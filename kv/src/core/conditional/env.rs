@@ -110,12 +110,6 @@ pub trait RegisterEnv: Clock {
     /// may complete only after that.
     fn registers_synced(&mut self, epoch: Epoch);
 
-    /// Returns whether a member is known to run only as much of a batch as fits in a message. Releases before peer
-    /// protocol 21 run all of it.
-    fn splits_batches(&self, _member: NodeId) -> bool {
-        true
-    }
-
     /// Counts occurrences of an event.
     fn count_register_event(&mut self, _event: Event, _count: usize) {}
 }

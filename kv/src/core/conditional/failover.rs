@@ -13,8 +13,8 @@ use super::{
     state::{Assignment, Registers, elapsed},
 };
 use crate::core::{
-    compat::MessageTag,
     env::Event,
+    message::MessageTag,
     message::{Body, Message},
     time::Micros,
     types::{NodeId, Slot},
@@ -74,12 +74,9 @@ impl Registers {
     }
 
     /// Updates the slow members after a tick, and returns the probes that are due. `fsync` measures the disk.
-    /// `is_current` returns false for a member of an earlier release, whose coordinator would not follow the others'
-    /// choice.
     pub(crate) fn probe_latency(
         &mut self,
         fsync: impl FnOnce() -> Micros,
-        is_current: impl Fn(NodeId) -> bool,
         env: &mut impl RegisterEnv,
     ) -> Vec<(NodeId, Message)> {
         let me = self.config.node;
@@ -90,10 +87,7 @@ impl Registers {
             // Without further ticks, no suspicion would end.
             self.latency = LatencyMonitor::default();
         } else if self.latency.is_due(now) {
-            let mut peers = Vec::from_iter(self.ring.states().keys().filter(|id| *id != me));
-            if !peers.iter().copied().all(is_current) {
-                peers.clear();
-            }
+            let peers: Vec<_> = self.ring.states().keys().filter(|id| *id != me).collect();
             let probe = self.latency.begin_round(&peers, fsync(), now);
             probes.extend(peers.into_iter().map(|peer| (peer, self.latency_message(probe))));
         }

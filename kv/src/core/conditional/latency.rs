@@ -26,7 +26,7 @@ const MAX_UNANSWERED_PROBES: u32 = 3;
 /// A member counts as slow for this long after the last evidence.
 const SUSPICION_LIFETIME: Micros = Micros::from_millis(3_000);
 
-/// A message between the monitors of two members. Part of peer protocol 21.
+/// A message between the monitors of two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LatencyMessage {
     /// Requests a report. `sent` is the sender's uptime.

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::contents::{Batch, Contents, Process};
 use crate::core::{
-    compat::{Encoded, EncodedBundle, ItemTag, JournalItem, Payload},
+    env::EncodedItem,
     env::{Entry, Reply},
     message::Message,
+    message::{Body, EncodedBundle},
     time::Timestamp,
     types::{Epoch, Slot},
 };
@@ -42,12 +43,12 @@ pub struct Register {
 impl Register {
     /// Returns the entry that stores a slot's register, or records that it was dropped.
     pub fn to_entry(slot: Slot, register: Option<&Self>) -> Entry {
-        Entry::tagged(ItemTag::Register, &(slot, register))
+        Entry::Register(EncodedItem::new(&(slot, register)))
     }
 
     /// Returns the slot and the register of an entry, if it is such an entry.
     pub fn from_entry(entry: &Entry) -> Option<(Slot, Option<Self>)> {
-        let JournalItem::Register(content) = entry.item() else { return None };
+        let Entry::Register(content) = entry else { return None };
         content.decode()
     }
 
@@ -74,13 +75,13 @@ pub struct RegisterMessage {
 impl RegisterMessage {
     /// Returns the message that a peer message carries, if it is one of these. A bundle of several is not.
     pub fn decode(message: &Message) -> Option<Self> {
-        let Payload::Register(content) = message.body.payload() else { return None };
+        let Body::Register(content) = &message.body else { return None };
         Some(Self { epoch: message.epoch, body: content.decode()? })
     }
 
     /// Returns the messages of a bundle. A bundle of which any part is malformed has none.
-    pub(crate) fn decode_bundle(epoch: Epoch, bundle: EncodedBundle<'_>) -> Option<Vec<Self>> {
-        let decode = |content: Encoded<'_>| Some(Self { epoch, body: content.decode()? });
+    pub(crate) fn decode_bundle(epoch: Epoch, bundle: &EncodedBundle) -> Option<Vec<Self>> {
+        let decode = |content| Some(Self { epoch, body: postcard::from_bytes(content).ok()? });
         bundle.messages()?.into_iter().map(decode).collect()
     }
 
@@ -97,7 +98,7 @@ impl RegisterMessage {
     }
 }
 
-/// The content of a [`RegisterMessage`]. Part of peer protocol 19.
+/// The content of a [`RegisterMessage`].
 #[derive(
     strum::IntoStaticStr, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -135,9 +136,9 @@ pub enum RegisterBody {
 mod tests {
     use super::*;
     use crate::core::{
-        compat::MessageTag,
         conditional::{Command, Condition, Mode, Operation, Snapshot, Ttl, TtlCondition},
         message::Body,
+        message::MessageTag,
         record::{Record, Version},
         types::{Incarnation, Key, NodeId, Value},
     };
@@ -228,7 +229,7 @@ mod tests {
                 body: Body::tagged(MessageTag::Register, &message.body),
             };
 
-            let Body::Gossip(bytes) = &encoded.body else { panic!("{message:?}") };
+            let bytes = encoded.body.tagged_bytes();
             let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
             assert_eq!(hex, format!("0001{}", released.replace(' ', "")));
             assert_eq!(RegisterMessage::decode(&encoded), Some(message));

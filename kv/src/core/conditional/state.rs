@@ -94,8 +94,6 @@ pub(super) struct Submission {
     pub(super) batch: Arc<Batch>,
     /// The request of each command in the batch, and the uptime at which it arrived.
     pub(super) requests: SmallList<(RequestId, Micros)>,
-    /// Whether the results could exceed a message, so that only a proposer that splits batches may get it.
-    pub(super) may_overflow: bool,
     /// The uptime at which the batch was formed.
     pub(super) since: Micros,
     pub(super) assignment: Assignment,

@@ -482,7 +482,7 @@ impl Detector {
             env.note(note);
         }
         for (to, bytes) in effects.sent {
-            env.send(to, Message { epoch: self.ring.epoch(), body: Body::swim(bytes) });
+            env.send(to, Message { epoch: self.ring.epoch(), body: Body::Swim(bytes) });
         }
     }
 }

@@ -38,7 +38,7 @@ impl Timers<DetectorTimer> for World {
 
 impl Network for World {
     fn send(&mut self, to: NodeId, message: Message) {
-        let Body::Gossip(bytes) = message.body else { panic!("not gossip: {message:?}") };
+        let Body::Swim(bytes) = message.body else { panic!("not gossip: {message:?}") };
         self.sent.push((to, bytes));
     }
 }

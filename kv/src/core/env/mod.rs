@@ -2,19 +2,21 @@
 //! each implement.
 
 mod counters;
+mod entry;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::counters::{Counter, Event, Trace};
+pub use self::entry::{EncodedItem, Entry};
 use crate::core::{
     message::Message,
     quorum::Level,
-    record::{Hint, Record, RecordRef, Version},
-    ring::{Acceptor, Ring},
+    record::{Record, RecordRef, Version},
+    ring::Ring,
     time::{ClockError, Micros, Timestamp},
-    types::{Epoch, Incarnation, Key, NodeId, RequestId, Slot, Value, value_or_none},
+    types::{Epoch, Key, NodeId, RequestId, Value, value_or_none},
 };
 
 /// A shard's timer. At most one of each kind is armed.
@@ -75,38 +77,6 @@ pub trait Timers<T> {
 pub trait Network {
     /// Sends a message, which may be lost, delayed, duplicated or reordered.
     fn send(&mut self, to: NodeId, message: Message);
-}
-
-/// A journal entry: state that must survive a crash.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Entry {
-    /// This incarnation opened the journal.
-    Opened(Incarnation),
-    /// The journal belongs to this member.
-    Member(NodeId),
-    /// The clock's high-water mark: no timestamp at or above it has been issued or observed.
-    ClockFloor(Timestamp),
-    /// A record was merged.
-    Record(Key, Record),
-    /// The records of these keys of a slot were dropped, because other members now own them.
-    Dropped(Slot, Vec<Key>),
-    /// A ring was adopted. A shard responds at the ring's epoch only after this entry is durable.
-    Ring(Arc<Ring>),
-    /// The Paxos acceptor state for the ring that follows this epoch.
-    Acceptor(Epoch, Acceptor),
-    /// The tombstones of these keys were purged, and the slot's GC horizon advanced to this timestamp. From then on, a
-    /// record at or below the horizon is rejected for a key that has no record, unless a replica still holds it.
-    Collected(Slot, Timestamp, Vec<Key>),
-    /// A hint was stored for this replica. It replaces any older hint for the key.
-    Hint(NodeId, Key, Hint),
-    /// Dropped hints, or any newer kind of entry. [`Entry::item`] returns its kind.
-    HintsOver(NodeId, Vec<Key>),
-}
-
-impl From<&RecordRef<'_>> for Entry {
-    fn from(record: &RecordRef<'_>) -> Self {
-        Entry::Record(record.key(), record.record())
-    }
 }
 
 /// Stable storage.
@@ -293,5 +263,3 @@ pub trait Publish {
 pub trait TopologyEnv: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish {}
 
 impl<T: Clock + Timers<TopologyTimer> + Network + Journal + Trace + Publish> TopologyEnv for T {}
-
-released_names!(core::env);

@@ -1,12 +1,14 @@
 //! Batches: the reads, the version queries or the writes of one coordinating shard for one replica, in one message with one acknowledgement.
 //!
 //! A batch stands for the [`KeyRequest`]s with consecutive operation ids, and its acknowledgement for their answers. A
-//! replica that has anything to report about an item sends the ordinary answer instead. A peer of an earlier release gets
-//! the requests one by one ([`unbatched`](super::Message::unbatched)).
+//! replica that has anything to report about an item sends the ordinary answer instead.
 
 use serde::{Deserialize, Serialize};
 
-use super::{KeyAnswer, KeyRequest};
+use super::{
+    encoded::Encoded,
+    shard::{KeyAnswer, KeyRequest},
+};
 use crate::core::{
     canonical,
     record::{Record, RecordRef, Version},
@@ -56,7 +58,7 @@ pub(crate) enum ItemRequest<'a> {
         Option<Deadline>,
         #[serde(serialize_with = "super::byte_string::serialize")] &'a [u8],
     ),
-    /// A read from a coordinator that is not a replica. The acknowledgement carries the record. Needs peer protocol 20.
+    /// A read from a coordinator that is not a replica. The acknowledgement carries the record.
     Fetch,
     /// The first phase of a LINEARIZABLE write. The acknowledgement has one timestamp for all such items. Needs peer
     /// protocol 24.
@@ -212,46 +214,45 @@ impl<'a> BatchItem<'a> {
 }
 
 /// An encoded batch.
-#[derive(Clone, Copy, Debug)]
-pub struct EncodedBatch<'a>(pub(in crate::core) &'a [u8]);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EncodedBatch(pub(super) Encoded);
 
-impl<'a> EncodedBatch<'a> {
+impl EncodedBatch {
     /// Returns the header and the items. The items end at the first invalid one.
     #[inline]
-    pub(crate) fn decode(self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'a>>)> {
-        let (header, rest) = postcard::take_from_bytes(self.0).ok()?;
+    pub(crate) fn decode(&self) -> Option<(BatchHeader, impl Iterator<Item = BatchItem<'_>>)> {
+        let (header, rest) = postcard::take_from_bytes(self.0.content()).ok()?;
         Some((header, decode_items(rest).take_while(BatchItem::is_valid)))
     }
 
     /// Returns whether the items are version queries. Those of one batch are all of one kind.
-    #[doc(hidden)]
-    pub fn has_version_queries(self) -> bool {
+    pub fn has_version_queries(&self) -> bool {
         let first = self.decode().and_then(|(_, mut items)| items.next());
         first.is_some_and(|item| matches!(item.request, ItemRequest::VersionQuery))
     }
 
     /// Returns the requests that the batch stands for.
-    pub(in crate::core) fn requests(self) -> Option<impl Iterator<Item = KeyRequest>> {
+    pub(super) fn requests(&self) -> Option<impl Iterator<Item = KeyRequest>> {
         let (header, items) = self.decode()?;
         Some(items.map(move |item| item.to_request(header.first)))
     }
 }
 
 /// An encoded acknowledgement of a batch.
-#[derive(Clone, Copy, Debug)]
-pub struct EncodedBatchAck<'a>(pub(in crate::core) &'a [u8]);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EncodedBatchAck(pub(super) Encoded);
 
-impl<'a> EncodedBatchAck<'a> {
+impl EncodedBatchAck {
     /// Returns the id of the batch.
     #[inline]
-    pub(crate) fn first(self) -> Option<OpId> {
-        postcard::from_bytes(self.0).ok()
+    pub(crate) fn first(&self) -> Option<OpId> {
+        postcard::from_bytes(self.0.content()).ok()
     }
 
     /// Returns the acknowledgement, and the responses to fetches with their indices. They end at the first invalid one.
     #[inline]
-    pub(crate) fn decode(self) -> Option<(BatchAck, impl Iterator<Item = (usize, Fetched<'a>)>)> {
-        let (ack, rest) = postcard::take_from_bytes(self.0).ok()?;
+    pub(crate) fn decode(&self) -> Option<(BatchAck, impl Iterator<Item = (usize, Fetched<'_>)>)> {
+        let (ack, rest) = postcard::take_from_bytes(self.0.content()).ok()?;
         let responses = decode_items(rest).map_while(|(index, fetched): (u8, Fetched<'_>)| {
             let is_too_long =
                 matches!(fetched, Fetched::Value(.., value) if value.len() > MAX_VALUE_BYTES);
@@ -262,8 +263,8 @@ impl<'a> EncodedBatchAck<'a> {
     }
 
     /// Returns the answers that the acknowledgement stands for: those of its set of items, and those of its fetches.
-    pub(in crate::core) fn answers(
-        self,
+    pub(super) fn answers(
+        &self,
     ) -> Option<(impl Iterator<Item = KeyAnswer>, impl Iterator<Item = KeyAnswer>)> {
         let (BatchAck { first, items, is_write, horizon }, fetched) = self.decode()?;
         let acknowledged = indices(items).map(move |index| {
@@ -297,6 +298,7 @@ fn answer_of(first: OpId, (index, fetched): (usize, Fetched<'_>)) -> KeyAnswer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::message::{Body, MessageTag};
 
     #[test]
     fn batch_ack_ends_at_an_index_beyond_the_batch() {
@@ -310,6 +312,8 @@ mod tests {
         for index in [MAX_BATCH_ITEMS - 1, MAX_BATCH_ITEMS, 0] {
             Fetched::Absent(Timestamp(0)).encode(index as u8, &mut bytes);
         }
-        assert_eq!(EncodedBatchAck(&bytes).decode().unwrap().1.count(), 1);
+        let body = Body::tagged_with(MessageTag::BatchAck, &(), [&bytes[..]]);
+        let Body::BatchAck(ack) = body else { panic!("{body:?}") };
+        assert_eq!(ack.decode().unwrap().1.count(), 1);
     }
 }

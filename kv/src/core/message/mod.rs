@@ -4,14 +4,22 @@
 //! receiving state machine, so that no machine is handed another's messages.
 
 pub(crate) mod batch;
+mod body;
+pub(crate) mod bundle;
 mod byte_string;
+mod codec;
+mod encoded;
 mod shard;
 mod summary;
 mod topology;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::encoded::MessageTag;
 pub use self::{
+    batch::{EncodedBatch, EncodedBatchAck},
+    bundle::EncodedBundle,
+    encoded::Encoded,
     shard::{
         KeyAnswer, KeyRequest, Offer, PulledPage, Range, RangeDiff, ShardBody, SlotPull,
         SlotsAnswer, SlotsRequest, Want,
@@ -29,8 +37,9 @@ pub struct Message<B = Body> {
     pub body: B,
 }
 
-/// A message's payload, by receiving state machine.
+/// A message's payload, by receiving state machine. `codec.rs` has its encoding.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Body {
     /// Coordinator to replica: a request for one key, routed to the shard that has the key's slot.
     KeyRequest(KeyRequest),
@@ -38,8 +47,30 @@ pub enum Body {
     Shard(ShardBody),
     /// Topology to topology.
     Topology(TopologyBody),
-    /// Any other message, encoded. [`Body::payload`] returns its kind.
-    Gossip(#[serde(with = "byte_string")] Vec<u8>),
+    /// Detector to detector: a SWIM message.
+    #[serde(rename = "Gossip")]
+    Swim(#[serde(with = "byte_string")] Vec<u8>),
+    /// Between register machines.
+    #[serde(skip)]
+    Register(Encoded),
+    /// Between the script caches of servers.
+    #[serde(skip)]
+    Script(Encoded),
+    /// Coordinator to replica: several key requests.
+    #[serde(skip)]
+    Batch(EncodedBatch),
+    /// Replica to coordinator: the answers to a batch.
+    #[serde(skip)]
+    BatchAck(EncodedBatchAck),
+    /// Between register machines: a probe of a member's latency, or its answer.
+    #[serde(skip)]
+    Latency(Encoded),
+    /// Between register machines: several of their messages.
+    #[serde(skip)]
+    RegisterBundle(EncodedBundle),
+    /// Shard to all shards of a peer: the sender's hybrid time, while that is ahead of its wall clock.
+    #[serde(skip)]
+    HybridTime(Encoded),
 }
 
 impl<B: Into<ShardBody>> From<B> for Body {
@@ -65,5 +96,3 @@ impl From<Paxos> for Body {
         Body::Topology(paxos.into())
     }
 }
-
-released_names!(core::message);

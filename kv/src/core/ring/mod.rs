@@ -200,7 +200,7 @@ impl Ring {
     }
 
     /// Returns whether the cluster was formed by one member, and no other has ever joined it.
-    pub(crate) fn has_always_had_one_member(&self) -> bool {
+    pub fn has_always_had_one_member(&self) -> bool {
         self.value.next_id == NodeId(2)
     }
 

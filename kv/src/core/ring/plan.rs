@@ -191,8 +191,6 @@ fn gained(joint: &Ring) -> BTreeMap<NodeId, usize> {
     gained
 }
 
-released_names!(core::ring::plan);
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

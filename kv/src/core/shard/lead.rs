@@ -8,10 +8,10 @@
 use super::state::Shard;
 use crate::core::{
     clock::HybridClock,
-    compat::MessageTag,
     correction::Correction,
     env::{Clock, Env},
     message::Body,
+    message::MessageTag,
     time::{Micros, Timestamp},
     types::NodeId,
 };

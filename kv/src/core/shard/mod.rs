@@ -22,5 +22,3 @@ pub use self::{
     lag::Lag,
     state::{Shard, pulls::SILENT_ROUNDS},
 };
-
-released_names!(core::shard);

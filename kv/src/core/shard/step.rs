@@ -7,8 +7,8 @@ use super::{
     state::{Pending, Shard, handovers::Handovers, pulls::Pulls, scans::ScanTarget},
 };
 use crate::core::{
-    compat::Payload,
     env::{Counter, Env, Failure, Reply, Request, ShardTimer},
+    message::Body,
     message::{KeyAnswer, Message, ShardBody, SlotsAnswer, SlotsRequest},
     ring::{MemberState, Ring},
     time::Micros,
@@ -104,8 +104,8 @@ impl Shard {
         self.on_batches(messages, env);
 
         for (from, Message { epoch, body }) in messages {
-            match body.payload() {
-                Payload::BatchAck(encoded) => {
+            match body {
+                Body::BatchAck(encoded) => {
                     if let Some((mut ack, fetched)) = encoded.decode()
                         && self.check_epoch(*from, *epoch, None, env)
                     {
@@ -114,21 +114,21 @@ impl Shard {
                         self.limit_detached_puts(env);
                     }
                 }
-                Payload::HybridTime(encoded) => {
+                Body::HybridTime(encoded) => {
                     if let Some(time) = encoded.decode() {
                         self.on_hybrid_time(*from, time, env);
                     }
                 }
                 // Batches are served together, above. The node routes the others elsewhere.
-                Payload::Batch(_)
-                | Payload::KeyRequest(_)
-                | Payload::Shard(_)
-                | Payload::Topology(_)
-                | Payload::Swim(_)
-                | Payload::Register(_)
-                | Payload::RegisterBundle(_)
-                | Payload::Latency(_)
-                | Payload::Script(_) => {}
+                Body::Batch(_)
+                | Body::KeyRequest(_)
+                | Body::Shard(_)
+                | Body::Topology(_)
+                | Body::Swim(_)
+                | Body::Register(_)
+                | Body::RegisterBundle(_)
+                | Body::Latency(_)
+                | Body::Script(_) => {}
             }
         }
     }

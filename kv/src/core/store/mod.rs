@@ -486,8 +486,6 @@ fn record_digest(key_hash: u64, version: Version) -> u64 {
     z ^ (z >> 31)
 }
 
-released_names!(core::store);
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;

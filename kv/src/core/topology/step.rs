@@ -265,7 +265,7 @@ impl Topology {
     /// Adopts a newer ring of this cluster: journals it, then publishes it to the shards.
     pub(super) fn adopt(&mut self, ring: Arc<Ring>, env: &mut impl TopologyEnv) {
         // Only an extended ring can have other limits than the cluster's first.
-        let limits = |of: &Ring| Some(of.limits()).filter(|_| !ring.is_extended());
+        let limits = |of: &Ring| Some(of.limits()).filter(|_| !ring.may_have_raised_limits());
         let identity = |of: &Ring| (of.cluster(), of.size(), of.replication(), limits(of));
         if identity(&ring) != identity(&self.ring) || ring.epoch() <= self.ring.epoch() {
             return;

@@ -5,7 +5,7 @@ use crate::{
     core::types::MAX_VALUE_BYTES,
     journal::{
         COMPACTION_STEP_BYTES,
-        format::{BASE_VERSION, ParsedHead, SegmentHead, read_segment_head, segment_head},
+        format::{ParsedHead, SegmentHead, VERSION, read_segment_head, segment_head},
     },
 };
 
@@ -161,7 +161,7 @@ fn segment_of_older_format_gets_no_new_batches() {
     let before = write_journal(dir.path(), 3);
     let path = dir.path().join(name_of(1));
     let mut bytes = fs::read(&path).unwrap();
-    let head = SegmentHead { version: BASE_VERSION - 1, folder: DIRECTORY_ID, segment: 1 };
+    let head = SegmentHead { version: VERSION - 1, folder: DIRECTORY_ID, segment: 1 };
     bytes[..PAGE].copy_from_slice(&segment_head(head));
     fs::write(&path, &bytes).unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
@@ -178,10 +178,10 @@ fn segment_of_older_format_gets_no_new_batches() {
     };
     for time in 10..40 {
         let reused = log.counts().reused;
-        assert_eq!(version(), if reused == 0 { BASE_VERSION - 1 } else { BASE_VERSION });
+        assert_eq!(version(), if reused == 0 { VERSION - 1 } else { VERSION });
         write_and_sync(&mut log, &[record(9, time)]);
     }
-    assert_eq!(version(), BASE_VERSION);
+    assert_eq!(version(), VERSION);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::recovered_records::Records;
 use crate::{
     core::{
-        compat::JournalItem,
         conditional::{Register, RegisterConfig, Registers},
         correction::Correction,
         env::Entry,
@@ -74,32 +73,32 @@ impl Recovered {
 
     /// Applies the next journal entry.
     pub fn take(&mut self, entry: Entry) {
-        match entry.item() {
-            JournalItem::Opened(incarnation) => self.incarnation = incarnation,
-            JournalItem::Member(member) => self.member = Some(member),
-            JournalItem::ClockFloor(mark) => self.clock_floor = self.clock_floor.max(mark),
-            JournalItem::Correction(_) => self.correction = Correction::from_entry(&entry),
+        match &entry {
+            Entry::Opened(incarnation) => self.incarnation = *incarnation,
+            Entry::Member(member) => self.member = Some(*member),
+            Entry::ClockFloor(mark) => self.clock_floor = self.clock_floor.max(*mark),
+            Entry::Correction(_) => self.correction = Correction::from_entry(&entry),
             // After compaction, an older ring may follow a newer one.
-            JournalItem::Ring(ring)
+            Entry::Ring(ring)
                 if self.ring.as_ref().is_some_and(|known| known.epoch() > ring.epoch()) => {}
-            JournalItem::Ring(ring) => self.ring = Some(ring.clone()),
-            JournalItem::Acceptor(epoch, acceptor) => self.acceptor = (epoch, acceptor.clone()),
-            JournalItem::Dropped(_, keys) => self.remove_records(keys),
-            JournalItem::Hint(owner, key, hint) => {
-                self.hints.insert((owner, key.clone()), hint.clone());
+            Entry::Ring(ring) => self.ring = Some(ring.clone()),
+            Entry::Acceptor(epoch, acceptor) => self.acceptor = (*epoch, acceptor.clone()),
+            Entry::Dropped(_, keys) => self.remove_records(keys),
+            Entry::Hint(owner, key, hint) => {
+                self.hints.insert((*owner, key.clone()), hint.clone());
             }
-            JournalItem::HintsDropped(owner, keys) => {
+            Entry::HintsDropped(owner, keys) => {
                 for key in keys {
-                    self.hints.remove(&(owner, key.clone()));
+                    self.hints.remove(&(*owner, key.clone()));
                 }
             }
-            JournalItem::Purged(slot, horizon, keys) => {
+            Entry::Collected(slot, horizon, keys) => {
                 self.remove_records(keys);
-                let highest = self.horizons.entry(slot).or_default();
-                *highest = horizon.max(*highest);
+                let highest = self.horizons.entry(*slot).or_default();
+                *highest = (*highest).max(*horizon);
             }
-            JournalItem::Record(key, record) => self.records.merge(key, record),
-            JournalItem::Register(content) => {
+            Entry::Record(key, record) => self.records.merge(key, record),
+            Entry::Register(content) => {
                 let Some((slot, register)) = content.decode() else { return };
                 // An entry without a register records its removal.
                 match register {

@@ -12,7 +12,6 @@ use crate::{
         types::{Epoch, Slot},
     },
     node::{
-        compat::Timer,
         io::{
             outbox::Outbox,
             ports::{Alarm, Ports},
@@ -35,7 +34,7 @@ impl<P: Ports> Node<P> {
         );
 
         if !deferred.is_empty() {
-            assert!(is_armed(Timer::Batches.into()), "deferred batches have no timer");
+            assert!(is_armed(Alarm::Batches), "deferred batches have no timer");
         }
         self.barrier.assert_at_rest(self.ports.durable());
 

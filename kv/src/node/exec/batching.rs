@@ -6,7 +6,7 @@
 //! All shards send together, and never in the middle of a pipeline. A peer then gets one socket write, and so does a client.
 //!
 //! An unsent batch is *open* while it takes more requests, and *closed* afterwards. A shard is *deferred* while its
-//! batches wait for `Timer::Batches`, which has no delay and so fires once the other ready work is done.
+//! batches wait for `Alarm::Batches`, which has no delay and so fires once the other ready work is done.
 
 use super::{
     env::{ShardTag, StepEnv},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     core::{shard::Shard, time::Micros},
-    node::{compat::Timer, io::ports::Ports, pause::detector::Times, state::Node},
+    node::{io::ports::Alarm, io::ports::Ports, pause::detector::Times, state::Node},
 };
 
 /// The number of inputs, for all shards together, from which requests are batched.
@@ -65,7 +65,7 @@ impl<P: Ports> Node<P> {
         drop(deferred);
 
         if is_first {
-            self.ports.set_timer(Timer::Batches.into(), Micros(0));
+            self.ports.set_timer(Alarm::Batches, Micros(0));
         }
     }
 

@@ -6,8 +6,8 @@
 use crate::{
     core::{
         canonical,
-        compat::{MessageTag, Payload},
         conditional::RegisterMessage,
+        message::MessageTag,
         message::{Body, Message},
         types::NodeId,
     },
@@ -52,5 +52,5 @@ impl Bundler {
 
 /// Returns whether this is a single heavy register message, as opposed to a bundle of light ones.
 fn is_heavy_alone(message: &Message) -> bool {
-    matches!(message.body.payload(), Payload::Register(_)) && is_heavy(message.body.bytes())
+    matches!(&message.body, Body::Register(_)) && is_heavy(message.body.bytes())
 }

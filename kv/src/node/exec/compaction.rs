@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use crate::{
     core::{
-        compat::JournalItem,
         conditional::Register,
         correction::Correction,
         env::Entry,
@@ -59,33 +58,33 @@ impl<P: Ports> Node<P> {
 
         // Group the entries by shard, so that each shard is locked once.
         for entry in entries {
-            let slot = match entry.item() {
-                JournalItem::Record(key, _) | JournalItem::Hint(_, key, _) => {
+            let slot = match &entry {
+                Entry::Record(key, _) | Entry::Hint(_, key, _) => {
                     slot_of(key.as_bytes(), self.ring_size)
                 }
-                JournalItem::Purged(slot, horizon, _) => {
-                    let is_new = horizons.insert((slot, horizon));
+                Entry::Collected(slot, horizon, _) => {
+                    let is_new = horizons.insert((*slot, *horizon));
                     if !is_new {
                         continue;
                     }
-                    slot
+                    *slot
                 }
                 // The first shard journals it.
-                JournalItem::Correction(_) => Slot(0),
-                JournalItem::Register(_) => {
+                Entry::Correction(_) => Slot(0),
+                Entry::Register(_) => {
                     // Registers belong to the register machine, not to a shard.
                     bytes += self.rewrite_register(entry);
                     continue;
                 }
                 // Removals refer to earlier segments, which are gone. The rest is metadata, which the journal carries
                 // forward.
-                JournalItem::Dropped(..)
-                | JournalItem::HintsDropped(..)
-                | JournalItem::Opened(_)
-                | JournalItem::Member(_)
-                | JournalItem::ClockFloor(_)
-                | JournalItem::Ring(_)
-                | JournalItem::Acceptor(..) => continue,
+                Entry::Dropped(..)
+                | Entry::HintsDropped(..)
+                | Entry::Opened(_)
+                | Entry::Member(_)
+                | Entry::ClockFloor(_)
+                | Entry::Ring(_)
+                | Entry::Acceptor(..) => continue,
             };
             by_shard[self.shard_of(slot)].push(entry);
         }
@@ -125,10 +124,10 @@ impl<P: Ports> Node<P> {
 
 /// Estimates the journal bytes of a re-appended entry.
 fn size(entry: &Entry) -> usize {
-    match entry.item() {
-        JournalItem::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
-        JournalItem::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
-        JournalItem::Register(content) | JournalItem::Correction(content) => content.bytes(),
+    match entry {
+        Entry::Record(key, record) => record.bytes(key) + RECORD_OVERHEAD_BYTES,
+        Entry::Hint(_, key, Hint::Kept(record)) => record.bytes(key) + HINT_OVERHEAD_BYTES,
+        Entry::Register(content) | Entry::Correction(content) => content.bytes(),
         // A hint without a record, or a GC horizon, which gets the same estimate.
         _ => HINT_OVERHEAD_BYTES,
     }
@@ -149,21 +148,21 @@ fn live_part(shard: &Shard, entry: Entry) -> Option<Entry> {
         return (shard.record(key).as_ref() == Some(record)).then_some(entry);
     }
 
-    let is_live = match entry.item() {
-        JournalItem::Record(key, record) => shard.version(key.as_bytes()) == Some(record.version),
-        JournalItem::Hint(owner, key, hint) => shard.hint_for(owner, key) == Some(hint),
-        JournalItem::Correction(_) => {
+    let is_live = match &entry {
+        Entry::Record(key, record) => shard.version(key.as_bytes()) == Some(record.version),
+        Entry::Hint(owner, key, hint) => shard.hint_for(*owner, key) == Some(hint),
+        Entry::Correction(_) => {
             shard.correction().is_some_and(|last| Correction::from_entry(&entry) == Some(last))
         }
-        JournalItem::Purged(..)
-        | JournalItem::Dropped(..)
-        | JournalItem::HintsDropped(..)
-        | JournalItem::Register(..)
-        | JournalItem::Opened(..)
-        | JournalItem::Member(..)
-        | JournalItem::ClockFloor(..)
-        | JournalItem::Ring(..)
-        | JournalItem::Acceptor(..) => false,
+        Entry::Collected(..)
+        | Entry::Dropped(..)
+        | Entry::HintsDropped(..)
+        | Entry::Register(..)
+        | Entry::Opened(..)
+        | Entry::Member(..)
+        | Entry::ClockFloor(..)
+        | Entry::Ring(..)
+        | Entry::Acceptor(..) => false,
     };
     is_live.then_some(entry)
 }

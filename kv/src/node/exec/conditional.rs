@@ -19,7 +19,6 @@ use super::{
 };
 use crate::{
     core::{
-        compat::WITH_FLOW_CONTROL,
         conditional::{
             Command, CommandRef, DirectOutcome, LatencyMessage, Mode, Operation, Register,
             RegisterEnv, RegisterInput, RegisterMessage, Registers,
@@ -29,7 +28,7 @@ use crate::{
         types::{Epoch, NodeId, RequestId, Slot},
     },
     node::{
-        compat::{NO_SHARD, Timer},
+        io::ports::Alarm,
         io::{
             outbox::{Batch, Outbox},
             ports::Ports,
@@ -346,11 +345,7 @@ impl<P: Ports> RegisterStep<'_, '_, P> {
         let slow_before = registers.slow.clone();
 
         let fsync_latency = || node.barrier.fsync_latency(now);
-        // Latency probes came with the same protocol version as flow control. A link that is down has no version.
-        let may_probe = |peer| {
-            node.ports.peer_protocol(peer).is_none_or(|version| version >= WITH_FLOW_CONTROL)
-        };
-        let probes = registers.probe_latency(fsync_latency, may_probe, self);
+        let probes = registers.probe_latency(fsync_latency, self);
         self.early().messages.extend(probes);
 
         if slow_before != registers.slow {
@@ -395,7 +390,7 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn set_tick(&mut self, after: Micros) {
-        self.node.ports.set_timer(Timer::Registers.into(), after);
+        self.node.ports.set_timer(Alarm::Registers, after);
     }
 
     fn send_register(&mut self, to: NodeId, message: RegisterMessage) {
@@ -428,14 +423,8 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
     }
 
     fn registers_synced(&mut self, epoch: Epoch) {
-        // The topology tracks progress by shard, so the register machine reports under a reserved index.
-        self.held.outbox.internal().synced.push((NO_SHARD, epoch));
-    }
-
-    fn splits_batches(&self, member: NodeId) -> bool {
-        // Split batches came with the same protocol version as flow control.
-        let can_split = |version: u16| version >= WITH_FLOW_CONTROL;
-        member == self.node.id || self.node.ports.peer_protocol(member).is_some_and(can_split)
+        // The topology tracks progress by shard, so the register machine reports under an index that no shard has.
+        self.held.outbox.internal().synced.push((u16::MAX, epoch));
     }
 
     fn count_register_event(&mut self, event: Event, count: usize) {

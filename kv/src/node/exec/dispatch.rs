@@ -25,7 +25,6 @@ use crate::{
         types::{NodeId, RequestId, Slot},
     },
     node::{
-        compat::Timer,
         config::NodeConfig,
         durability::{barrier::DurabilityBarrier, recovery::Recovered},
         io::{
@@ -281,14 +280,14 @@ impl<P: Ports> Node<P> {
 
     /// Adds the expiry of a timer to a batch.
     pub fn timer(&self, batch: &mut Batch, alarm: Alarm) {
-        match alarm.timer() {
-            Timer::Registers => batch.registers.push(RegisterInput::Tick),
-            Timer::Batches => batch.sends_batches = true,
-            Timer::Shard(shard, timer) => {
+        match alarm {
+            Alarm::Registers => batch.registers.push(RegisterInput::Tick),
+            Alarm::Batches => batch.sends_batches = true,
+            Alarm::Shard(shard, timer) => {
                 batch.shards[usize::from(shard)].push(Input::Timer(timer));
             }
-            Timer::Topology(timer) => batch.topology.push(TopologyInput::Timer(timer)),
-            Timer::Detector => batch.detector.push(DetectorInput::Timer),
+            Alarm::Topology(timer) => batch.topology.push(TopologyInput::Timer(timer)),
+            Alarm::Detector => batch.detector.push(DetectorInput::Timer),
         }
     }
 

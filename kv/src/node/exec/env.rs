@@ -19,7 +19,7 @@ use crate::{
         types::{Epoch, NodeId, RequestId},
     },
     node::{
-        compat::Timer,
+        io::ports::Alarm,
         io::{outbox::Outbox, ports::Ports},
         pause::era::Era,
         state::JournalPositions,
@@ -71,19 +71,19 @@ impl<P: Ports, N> Clock for StepEnv<'_, P, N> {
 
 impl<P: Ports> Timers<ShardTimer> for StepEnv<'_, P, ShardTag> {
     fn set_timer(&mut self, timer: ShardTimer, after: Micros) {
-        self.ports.set_timer(Timer::Shard(self.name.index(), timer).into(), after);
+        self.ports.set_timer(Alarm::Shard(self.name.index(), timer), after);
     }
 }
 
 impl<P: Ports> Timers<TopologyTimer> for StepEnv<'_, P, TopologyTag> {
     fn set_timer(&mut self, timer: TopologyTimer, after: Micros) {
-        self.ports.set_timer(Timer::Topology(timer).into(), after);
+        self.ports.set_timer(Alarm::Topology(timer), after);
     }
 }
 
 impl<P: Ports> Timers<DetectorTimer> for StepEnv<'_, P, DetectorTag> {
     fn set_timer(&mut self, DetectorTimer: DetectorTimer, after: Micros) {
-        self.ports.set_timer(Timer::Detector.into(), after);
+        self.ports.set_timer(Alarm::Detector, after);
     }
 }
 

@@ -22,12 +22,12 @@ use crate::{
 };
 
 impl<P: Ports> Node<P> {
-    /// Proposes to enable conditional writes, which every member must support. [`Node::ring`] shows whether it happens.
+    /// Proposes to enable conditional writes. [`Node::ring`] shows whether it happens.
     pub fn enable_conditional_writes(&self) {
         self.step_topology(|topology, env| topology.upgrade(env));
     }
 
-    /// Proposes the result of [`Ring::rebalanced`] or [`Ring::with_raised_limits`], which every member must support. Does
+    /// Proposes the result of [`Ring::rebalanced`] or [`Ring::with_raised_limits`]. Does
     /// nothing if this node's ring has changed since. [`Node::ring`] shows whether it happens.
     pub fn propose(&self, ring: Arc<Ring>) {
         let is_forced = false;

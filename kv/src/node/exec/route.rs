@@ -8,9 +8,9 @@
 
 use crate::{
     core::{
-        compat::Payload,
         conditional::{RegisterInput, RegisterMessage},
         detector::DetectorInput,
+        message::Body,
         message::{Message, Offer, ShardBody, SlotsRequest, batch::BatchHeader},
         record::Record,
         ring::slot_of,
@@ -70,30 +70,30 @@ impl<P: Ports> Node<P> {
 
     /// Routes a message whose content is still encoded.
     pub(crate) fn route_encoded(&self, batch: &mut Batch, from: NodeId, message: Message) {
-        match message.body.payload() {
-            Payload::Swim(bytes) => batch.detector.push(DetectorInput::Gossip(from, bytes.into())),
-            Payload::Register(_) => {
+        match &message.body {
+            Body::Swim(bytes) => batch.detector.push(DetectorInput::Gossip(from, bytes.clone())),
+            Body::Register(_) => {
                 if let Some(decoded) = RegisterMessage::decode(&message) {
                     batch.registers.push(RegisterInput::Message(from, decoded));
                 }
             }
-            Payload::RegisterBundle(bundle) => {
+            Body::RegisterBundle(bundle) => {
                 // One malformed message drops the entire bundle.
                 let decoded =
                     RegisterMessage::decode_bundle(message.epoch, bundle).unwrap_or_default();
                 let inputs = decoded.into_iter().map(|it| RegisterInput::Message(from, it));
                 batch.registers.extend(inputs);
             }
-            Payload::Latency(content) => {
+            Body::Latency(content) => {
                 if let Some(decoded) = content.decode() {
                     batch.latency.push((from, decoded));
                 }
             }
-            Payload::Batch(encoded) => {
+            Body::Batch(encoded) => {
                 let Some((header, _)) = encoded.decode() else { return };
                 self.route_batch(batch, from, header, message);
             }
-            Payload::BatchAck(encoded) => {
+            Body::BatchAck(encoded) => {
                 // The operation id of the batch's first item names the local shard that sent it.
                 if let Some(first) = encoded.first()
                     && let Some(messages) = batch.peer_batches.get_mut(usize::from(first.shard))
@@ -102,14 +102,14 @@ impl<P: Ports> Node<P> {
                 }
             }
             // Every shard has a hybrid clock of its own.
-            Payload::HybridTime(_) => {
+            Body::HybridTime(_) => {
                 for messages in &mut batch.peer_batches {
                     messages.push((from, message.clone()));
                 }
             }
             // A server handles these itself.
-            Payload::Script(_) => {}
-            Payload::KeyRequest(_) | Payload::Shard(_) | Payload::Topology(_) => {
+            Body::Script(_) => {}
+            Body::KeyRequest(_) | Body::Shard(_) | Body::Topology(_) => {
                 unreachable!("the caller routes these by value")
             }
         }

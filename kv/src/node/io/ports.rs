@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use super::outbox::Outbox;
+use std::fmt;
+
 use crate::{
     core::{
-        compat::NEWEST_PROTOCOL,
         env::{Counter, Entry, Event, ShardTimer, TopologyTimer},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Timestamp},
-        types::{Epoch, NodeId},
+        types::Epoch,
     },
     node::{
         pause::era::{Era, Pause},
@@ -22,7 +23,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position(pub u64);
 
-/// A timer of a node, as its environment carries it. [`Alarm::timer`] returns its meaning.
+/// A timer of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// A timer of the shard with this index.
@@ -31,6 +32,37 @@ pub enum Alarm {
     Topology(TopologyTimer),
     /// The failure detector's timer.
     Detector,
+    /// The register machine's timer.
+    Registers,
+    /// The timer that sends the open batches.
+    Batches,
+}
+
+impl Alarm {
+    /// Returns the timer's name, with its shard unless that is shard 0.
+    pub fn name(self) -> String {
+        match self {
+            Self::Registers => "Resubmit".into(),
+            Self::Batches => "SendBatches".into(),
+            Self::Shard(0, timer) => format!("{timer:?}"),
+            Self::Shard(shard, timer) => format!("{timer:?} of shard {shard}"),
+            Self::Topology(timer) => format!("{timer:?}"),
+            Self::Detector => "Detect".into(),
+        }
+    }
+}
+
+/// Formats the state machine and the timer.
+impl fmt::Display for Alarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Registers => write!(f, "Registers {}", self.name()),
+            Self::Batches => write!(f, "Shards {}", self.name()),
+            Self::Shard(shard, timer) => write!(f, "Shard({shard}) {timer:?}"),
+            Self::Topology(timer) => write!(f, "Topology {timer:?}"),
+            Self::Detector => write!(f, "Detector {}", self.name()),
+        }
+    }
 }
 
 /// The services that an environment provides to a node, which implements the traits in [`crate::core::env`] with them.
@@ -48,10 +80,6 @@ pub trait Ports {
     /// collect the requests of several clients in one message to each peer.
     fn defers_batches(&self) -> bool {
         false
-    }
-    /// Returns the protocol version of the link to a peer, or `None` if the link is down.
-    fn peer_protocol(&self, _peer: NodeId) -> Option<u16> {
-        Some(NEWEST_PROTOCOL)
     }
     /// Returns whether appended entries are kept. If not, the node may omit those that are costly to encode.
     fn has_journal(&self) -> bool {

@@ -4,8 +4,8 @@
 
 use super::*;
 use crate::core::{
-    compat::MessageTag,
     conditional::{Command, Mode, Operation, RegisterBody},
+    message::MessageTag,
     types::Slot,
 };
 

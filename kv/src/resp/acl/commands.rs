@@ -6,8 +6,9 @@ use std::{collections::BTreeSet, fmt};
 use crate::resp::{
     error::excerpt,
     table::{
-        spec::{CommandId, CommandSpec},
+        spec::CommandSpec,
         unsupported,
+        verb::CommandId,
         verb::{AccessVerb, AdminVerb, Verb},
     },
 };
@@ -52,18 +53,16 @@ fn needs_admin(command: &CommandSpec) -> bool {
         Flush, RecordsList, RecordsRestore, RingCancel, RingEvict, RingJoin, RingLeave,
     };
     matches!(
-        command.verb(),
-        Some(
-            Verb::Basic(Flush | RecordsList | RecordsRestore)
-                | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
-                | Verb::Access(AccessVerb::ClientKill)
-                | Verb::Admin(
-                    AdminVerb::RingUpgrade
-                        | AdminVerb::RingRebalance
-                        | AdminVerb::RingLimits
-                        | AdminVerb::RingLeaveZone
-                )
-        )
+        command.verb,
+        Verb::Basic(Flush | RecordsList | RecordsRestore)
+            | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
+            | Verb::Access(AccessVerb::ClientKill)
+            | Verb::Admin(
+                AdminVerb::RingUpgrade
+                    | AdminVerb::RingRebalance
+                    | AdminVerb::RingLimits
+                    | AdminVerb::RingLeaveZone
+            )
     )
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 use crate::resp::{
     codec::{frame::Parser, reply},
-    table::{CommandDef, Search, spec::CommandSpec},
+    table::{Lookup, spec::CommandSpec},
 };
 
 const HASH_OF_P: &str = "148de9c5a7a44d19e56cd9ae1a554bf67847afb0c58f6e12fa29ac7ddfca9940";
@@ -16,7 +16,7 @@ fn allows(user: &User, command: &str) -> bool {
     reply::command(&mut bytes, &command.split(' ').collect::<Vec<_>>());
     parser.parse(&bytes).unwrap();
     let args = parser.args(&bytes);
-    let Search::Found(spec) = CommandDef::search(args.get(0), args.from(1)) else {
+    let Lookup::Entry(spec) = CommandSpec::lookup(args.get(0), args.from(1)) else {
         panic!("{command} is not in the table");
     };
     user.check(spec, args).is_ok()

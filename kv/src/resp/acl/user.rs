@@ -13,7 +13,7 @@ use super::{
 use crate::resp::{
     codec::args::Args,
     command::script_keys,
-    table::{CommandDef, spec::CommandId, verb::Verb},
+    table::{spec::CommandSpec, verb::CommandId, verb::Verb},
 };
 
 /// Maximum length of a password, in bytes. AUTH must fit in what an unauthenticated connection may send.
@@ -175,7 +175,11 @@ impl User {
     }
 
     /// Checks a command, whose arguments satisfy its arity.
-    pub(crate) fn check<'a>(&self, command: &CommandDef, args: Args<'a>) -> Result<(), Denial<'a>> {
+    pub(crate) fn check<'a>(
+        &self,
+        command: &CommandSpec,
+        args: Args<'a>,
+    ) -> Result<(), Denial<'a>> {
         if !self.commands.contains(command.name) {
             return Err(Denial::Command(command.name));
         }

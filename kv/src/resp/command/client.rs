@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::resp::{
     codec::args::Args,
     error::{CommandError, excerpt, integer},
-    table::spec::ClientSubcommand,
+    table::verb::ClientSubcommand,
 };
 
 /// A `CLIENT` subcommand.

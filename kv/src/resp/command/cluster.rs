@@ -8,7 +8,7 @@ use crate::{
     resp::{
         codec::args::Args,
         error::{CommandError, integer},
-        table::spec::ClusterSubcommand,
+        table::verb::ClusterSubcommand,
     },
 };
 

@@ -185,5 +185,3 @@ pub(super) fn script_keys<'a>(
     let count = usize::try_from(integer(count).ok()?).ok()?;
     Some(following.take(count).collect::<Vec<_>>()).filter(|keys| keys.len() == count)
 }
-
-released_names!(resp::command);

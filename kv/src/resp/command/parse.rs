@@ -17,11 +17,12 @@ use crate::{
         codec::args::Args,
         error::{CommandError, args_excerpt, excerpt, integer},
         table::{
-            CommandDef, Lookup, Search,
+            Lookup,
             introspection::filtered_names,
-            spec::{ClientSubcommand, CommandId, CommandSpec},
+            spec::CommandSpec,
             unsupported,
             verb::{AccessVerb, Verb},
+            verb::{ClientSubcommand, CommandId},
         },
         ttl::Expiry,
     },
@@ -34,28 +35,28 @@ const MAX_COMMAND_NAMES: usize = 4_096;
 impl<'a> Command<'a> {
     /// Parses arguments into a command, checking keys and values against `limits`.
     pub fn parse(args: Args<'a>, limits: &Limits) -> Result<Self, CommandError> {
-        Self::parse_as(CommandDef::search(args.get(0), args.from(1)), args, limits)
+        Self::parse_as(CommandSpec::lookup(args.get(0), args.from(1)), args, limits)
     }
 
     /// Like [`Command::parse`], after the search for the command's name.
     #[expect(clippy::too_many_lines, reason = "it has one short arm for each command")]
     pub(crate) fn parse_as(
-        search: Search,
+        search: Lookup,
         args: Args<'a>,
         limits: &Limits,
     ) -> Result<Self, CommandError> {
         let name = args.get(0);
         let entry = match search {
-            Search::Found(entry) => entry,
-            Search::NoSubcommand(entry) if args.get(1).eq_ignore_ascii_case(b"HELP") => {
+            Lookup::Entry(entry) => entry,
+            Lookup::NoSubcommand(entry) if args.get(1).eq_ignore_ascii_case(b"HELP") => {
                 return Ok(Command::Help(entry));
             }
-            Search::NoSubcommand(entry) => {
+            Lookup::NoSubcommand(entry) => {
                 let command = entry.name;
                 let subcommand = excerpt(args.get(1));
                 return Err(CommandError::Subcommand { command, subcommand });
             }
-            Search::Unknown => {
+            Lookup::Nothing => {
                 return Err(match unsupported::why(name) {
                     Some(reason) => CommandError::Refused(excerpt(name), reason),
                     None => CommandError::Unknown(excerpt(name), args_excerpt(args.from(1))),

@@ -3,7 +3,7 @@
 use crate::resp::{
     codec::args::Args,
     error::{CommandError, integer},
-    table::spec::SlowSubcommand,
+    table::verb::SlowSubcommand,
 };
 
 /// A `SLOWLOG` or `LATENCY` subcommand.

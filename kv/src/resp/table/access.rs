@@ -2,8 +2,8 @@
 
 use super::{
     common::{ADMIN, CLIENT_ADMIN_FLAGS, CLIENT_FLAGS, FAST_CONNECTION, HANDSHAKE},
-    definition::{CommandDef, table},
     spec::Argument,
+    spec::CommandSpec,
     verb::{
         AccessVerb::{self, *},
         Verb,
@@ -16,24 +16,24 @@ const PASSWORD: Argument = Argument::new("password", "string");
 pub(super) const HELLO_AUTH: Argument =
     Argument::of("username_password", "block", &[USERNAME, PASSWORD]).after("AUTH").optional();
 
-pub(super) const AUTH: CommandDef =
-    CommandDef::new(Verb::Access(Auth), "auth", -2, "Authenticate the connection as a user")
+pub(super) const AUTH: CommandSpec =
+    CommandSpec::new(Verb::Access(Auth), "auth", -2, "Authenticate the connection as a user")
         .redis("1.0.0", "connection")
         .with_flags(HANDSHAKE, FAST_CONNECTION, &[])
         .with_complexity("O(N) where N is the number of the user's passwords")
         .with_args(&[USERNAME.optional(), PASSWORD]);
 
-pub(super) const ACL: CommandDef =
-    CommandDef::new(Verb::AclContainer, "acl", -2, "A container for access control commands")
+pub(super) const ACL: CommandSpec =
+    CommandSpec::new(Verb::AclContainer, "acl", -2, "A container for access control commands")
         .redis("6.0.0", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(ACL_SUBCOMMANDS));
+        .with_subcommands(ACL_SUBCOMMANDS);
 
 const LOG_OPERATIONS: &[Argument] =
     &[Argument::new("count", "integer"), Argument::new("reset", "pure-token").after("RESET")];
 
-const ACL_SUBCOMMANDS: &[CommandDef] = &[
+const ACL_SUBCOMMANDS: &[CommandSpec] = &[
     acl_spec(AclCat, "acl|cat", -2, "Get the categories, or the commands of one")
         .with_args(&[Argument::new("categoryname", "string").optional()]),
     acl_spec(AclGenPass, "acl|genpass", -2, "Generate a random password")
@@ -51,8 +51,8 @@ const fn acl_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandDef {
-    let spec = CommandDef::new(Verb::Access(verb), name, arity, summary).redis("6.0.0", "server");
+) -> CommandSpec {
+    let spec = CommandSpec::new(Verb::Access(verb), name, arity, summary).redis("6.0.0", "server");
     spec.with_flags(CLIENT_FLAGS, &["@slow"], &[])
 }
 
@@ -61,6 +61,6 @@ const fn admin_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandDef {
+) -> CommandSpec {
     acl_spec(verb, name, arity, summary).with_flags(CLIENT_ADMIN_FLAGS, ADMIN, &[])
 }

@@ -11,95 +11,92 @@ use super::{
         WRITES_STRINGS,
     },
     conditional,
-    definition::{CommandDef, table},
-    spec::{Argument, CommandId, CommandSpec},
+    spec::{Argument, CommandSpec},
     subcommands::{
         CLIENT_SUBCOMMANDS, CLUSTER_SUBCOMMANDS, COMMAND_SUBCOMMANDS, CONFIG_SUBCOMMANDS,
         LATENCY_SUBCOMMANDS, LEVELS, MEMORY_SUBCOMMANDS, OBJECT_SUBCOMMANDS, RECORDS_SUBCOMMANDS,
         RING_SUBCOMMANDS, SLOWLOG_SUBCOMMANDS,
     },
+    verb::CommandId,
     verb::{AccessVerb, Verb},
 };
 use crate::resp::ttl::Unit;
 
 /// The specifications of all commands.
-pub const COMMANDS: &[CommandSpec] = table!(DEFINITIONS).1;
-
-/// All commands, with the most frequent first, because lookup is a linear search.
-pub(super) const DEFINITIONS: &[CommandDef] = &[
-    CommandDef::basic(CommandId::Get, "get", 2, "Get the value of a key")
+pub const COMMANDS: &[CommandSpec] = &[
+    CommandSpec::basic(CommandId::Get, "get", 2, "Get the value of a key")
         .redis("1.0.0", "string")
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(&[KEY]),
-    CommandDef::basic(CommandId::Set, "set", -3, "Set the string value of a key")
+    CommandSpec::basic(CommandId::Set, "set", -3, "Set the string value of a key")
         .redis("1.0.0", "string")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["OW", "update"])
         .with_args(conditional::SET_ARGS),
     conditional::INCR,
-    CommandDef::basic(CommandId::Mget, "mget", -2, "Get the values of all the given keys")
+    CommandSpec::basic(CommandId::Mget, "mget", -2, "Get the values of all the given keys")
         .redis("1.0.0", "string")
         .with_flags(READS, READS_STRINGS, &["request_policy:multi_shard"])
         .keys(-1, 1, &["RO", "access"])
         .with_complexity("O(N) where N is the number of keys to retrieve.")
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Mset, "mset", -3, "Set multiple keys to multiple values")
+    CommandSpec::basic(CommandId::Mset, "mset", -3, "Set multiple keys to multiple values")
         .redis("1.0.1", "string")
         .with_flags(WRITES, WRITES_STRINGS, SHARDS_OK)
         .keys(-1, 2, &["OW", "update"])
         .with_complexity("O(N) where N is the number of keys to set.")
         .with_args(&[Argument::of("key_value", "block", &[KEY, VALUE]).multiple()]),
-    CommandDef::basic(CommandId::Del, "del", -2, "Delete one or more keys")
+    CommandSpec::basic(CommandId::Del, "del", -2, "Delete one or more keys")
         .redis("1.0.0", "generic")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .with_complexity("O(N) where N is the number of keys; each is read, and then deleted.")
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Exists, "exists", -2, "Count how many of the given keys exist")
+    CommandSpec::basic(CommandId::Exists, "exists", -2, "Count how many of the given keys exist")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
         .with_complexity("O(N) where N is the number of keys to check.")
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Strlen, "strlen", 2, "Get the length of the value stored in a key")
+    CommandSpec::basic(CommandId::Strlen, "strlen", 2, "Get the length of the value stored in a key")
         .redis("2.2.0", "string")
         .with_flags(READS, READS_STRINGS, &[])
         .keys(1, 1, &["RO"])
         .with_args(&[KEY]),
-    CommandDef::new(Verb::Unlink, "unlink", -2, "Delete one or more keys with plain writes; the count is not atomic")
+    CommandSpec::new(Verb::Unlink, "unlink", -2, "Delete one or more keys with plain writes; the count is not atomic")
         .redis("4.0.0", "generic")
         .with_flags(&["write", "fast"], &["@keyspace", "@write", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RM", "delete"])
         .with_complexity("O(N) where N is the number of keys; each is read, and then deleted.")
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Exists, "touch", -2, "Count how many of the given keys exist; the same as EXISTS")
+    CommandSpec::basic(CommandId::Exists, "touch", -2, "Count how many of the given keys exist; the same as EXISTS")
         .redis("3.2.1", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], SHARDS_SUM)
         .keys(-1, 1, &["RO"])
         .with_complexity("O(N) where N is the number of keys to check.")
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Type, "type", 2, "Get the type of a key: string, or none if it does not exist")
+    CommandSpec::basic(CommandId::Type, "type", 2, "Get the type of a key: string, or none if it does not exist")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], &[])
         .keys(1, 1, &["RO"])
         .with_args(&[KEY]),
-    CommandDef::basic(CommandId::GetRange, "getrange", 4, "Get a substring of the string stored at a key")
+    CommandSpec::basic(CommandId::GetRange, "getrange", 4, "Get a substring of the string stored at a key")
         .redis("2.4.0", "string")
         .with_flags(&["readonly"], SLOW_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(RANGE_ARGS),
-    CommandDef::basic(CommandId::GetRange, "substr", 4, "Get a substring of the string stored at a key")
+    CommandSpec::basic(CommandId::GetRange, "substr", 4, "Get a substring of the string stored at a key")
         .redis("1.0.0", "string")
         .with_flags(&["readonly"], SLOW_STRINGS, &[])
         .keys(1, 1, &["RO", "access"])
         .with_args(RANGE_ARGS),
-    CommandDef::basic(CommandId::SetFor(Unit::Seconds), "setex", 4, "Set the value and expiration of a key")
+    CommandSpec::basic(CommandId::SetFor(Unit::Seconds), "setex", 4, "Set the value and expiration of a key")
         .redis("2.0.0", "string")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["OW", "update"])
         .with_args(&[KEY, Argument::new("seconds", "integer"), VALUE]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::SetFor(Unit::Milliseconds),
         "psetex",
         4,
@@ -109,12 +106,12 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     .with_flags(WRITES, WRITES_STRINGS, &[])
     .keys(1, 1, &["OW", "update"])
     .with_args(&[KEY, Argument::new("milliseconds", "integer"), VALUE]),
-    CommandDef::basic(CommandId::Left(Unit::Seconds), "ttl", 2, "Get the time to live for a key in seconds")
+    CommandSpec::basic(CommandId::Left(Unit::Seconds), "ttl", 2, "Get the time to live for a key in seconds")
         .redis("1.0.0", "generic")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], &["nondeterministic_output"])
         .keys(1, 1, &["RO", "access"])
         .with_args(&[KEY]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::Left(Unit::Milliseconds),
         "pttl",
         2,
@@ -124,7 +121,7 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     .with_flags(READS, &["@keyspace", "@read", "@fast"], &["nondeterministic_output"])
     .keys(1, 1, &["RO", "access"])
     .with_args(&[KEY]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::Ends(Unit::Seconds),
         "expiretime",
         2,
@@ -134,7 +131,7 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     .with_flags(READS, &["@keyspace", "@read", "@fast"], &[])
     .keys(1, 1, &["RO", "access"])
     .with_args(&[KEY]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::Ends(Unit::Milliseconds),
         "pexpiretime",
         2,
@@ -164,15 +161,15 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     conditional::EVAL_RO,
     conditional::EVALSHA_RO,
     conditional::SCRIPT,
-    CommandDef::basic(CommandId::Ping, "ping", -1, "Ping the server")
+    CommandSpec::basic(CommandId::Ping, "ping", -1, "Ping the server")
         .redis("1.0.0", "connection")
         .with_flags(&["fast"], FAST_CONNECTION, ALL_SHARDS_OK)
         .with_args(&[Argument::new("message", "string").optional()]),
-    CommandDef::basic(CommandId::Echo, "echo", 2, "Echo the given string")
+    CommandSpec::basic(CommandId::Echo, "echo", 2, "Echo the given string")
         .redis("1.0.0", "connection")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
         .with_args(&[Argument::new("message", "string")]),
-    CommandDef::new(
+    CommandSpec::new(
         Verb::Access(AccessVerb::Hello),
         "hello",
         -1,
@@ -192,12 +189,12 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     .optional()]),
     AUTH,
     ACL,
-    CommandDef::basic(CommandId::Command, "command", -1, "Get array of command details")
+    CommandSpec::basic(CommandId::Command, "command", -1, "Get array of command details")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
         .with_complexity("O(N) where N is the total number of commands")
-        .with_subcommands(table!(COMMAND_SUBCOMMANDS)),
-    CommandDef::basic(
+        .with_subcommands(COMMAND_SUBCOMMANDS),
+    CommandSpec::basic(
         CommandId::Info,
         "info",
         -1,
@@ -210,53 +207,53 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
         &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
     )
     .with_args(&[Argument::new("section", "string").optional().multiple()]),
-    CommandDef::basic(CommandId::Client, "client", -2, "A container for client connection commands")
+    CommandSpec::basic(CommandId::Client, "client", -2, "A container for client connection commands")
         .redis("2.4.0", "connection")
         .with_flags(&[], &["@slow"], &[])
-        .with_subcommands(table!(CLIENT_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Select, "select", 2, "Select a database; only database 0 exists")
+        .with_subcommands(CLIENT_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Select, "select", 2, "Select a database; only database 0 exists")
         .redis("1.0.0", "connection")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[])
         .with_args(&[Argument::new("index", "integer")]),
-    CommandDef::basic(CommandId::Config, "config", -2, "A container for server configuration commands")
+    CommandSpec::basic(CommandId::Config, "config", -2, "A container for server configuration commands")
         .redis("2.0.0", "server")
         .with_flags(&[], &["@slow"], &[])
-        .with_subcommands(table!(CONFIG_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Cluster, "cluster", -2, "A container for cluster commands")
+        .with_subcommands(CONFIG_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Cluster, "cluster", -2, "A container for cluster commands")
         .redis("3.0.0", "cluster")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(CLUSTER_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Accepted, "readonly", 1, "No effect: every node serves every key")
+        .with_subcommands(CLUSTER_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Accepted, "readonly", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    CommandDef::basic(CommandId::Accepted, "readwrite", 1, "No effect: every node serves every key")
+    CommandSpec::basic(CommandId::Accepted, "readwrite", 1, "No effect: every node serves every key")
         .redis("3.0.0", "cluster")
         .with_flags(&["loading", "stale", "fast"], FAST_CONNECTION, &[]),
-    CommandDef::basic(CommandId::Accepted, "asking", 1, "No effect: nodes never redirect clients")
+    CommandSpec::basic(CommandId::Accepted, "asking", 1, "No effect: nodes never redirect clients")
         .redis("3.0.0", "cluster")
         .with_flags(&["fast"], FAST_CONNECTION, &[]),
-    CommandDef::basic(CommandId::Object, "object", -2, "A container for object introspection commands")
+    CommandSpec::basic(CommandId::Object, "object", -2, "A container for object introspection commands")
         .redis("2.2.3", "generic")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(OBJECT_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Memory, "memory", -2, "A container for memory diagnostics commands")
+        .with_subcommands(OBJECT_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Memory, "memory", -2, "A container for memory diagnostics commands")
         .redis("4.0.0", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(MEMORY_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Slowlog, "slowlog", -2, "A container for slow log commands")
+        .with_subcommands(MEMORY_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Slowlog, "slowlog", -2, "A container for slow log commands")
         .redis("2.2.12", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(SLOWLOG_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Latency, "latency", -2, "A container for latency diagnostics commands")
+        .with_subcommands(SLOWLOG_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Latency, "latency", -2, "A container for latency diagnostics commands")
         .redis("2.8.13", "server")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(LATENCY_SUBCOMMANDS)),
-    CommandDef::basic(
+        .with_subcommands(LATENCY_SUBCOMMANDS),
+    CommandSpec::basic(
         CommandId::Wait,
         "wait",
         3,
@@ -265,13 +262,13 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     .redis("3.0.0", "generic")
     .with_flags(&["noscript"], SLOW_CONNECTION, &["request_policy:all_shards", "response_policy:agg_min"])
     .with_args(&[Argument::new("numreplicas", "integer"), Argument::new("timeout", "integer")]),
-    CommandDef::basic(CommandId::Time, "time", 1, "Get this node's current time")
+    CommandSpec::basic(CommandId::Time, "time", 1, "Get this node's current time")
         .redis("2.6.0", "server")
         .with_flags(&["loading", "stale", "fast"], &["@fast"], &["nondeterministic_output"]),
-    CommandDef::basic(CommandId::Dbsize, "dbsize", 1, "Get the number of keys")
+    CommandSpec::basic(CommandId::Dbsize, "dbsize", 1, "Get the number of keys")
         .redis("1.0.0", "server")
         .with_flags(READS, &["@keyspace", "@read", "@fast"], ALL_SHARDS_SUM),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::RandomKey,
         "randomkey",
         1,
@@ -283,7 +280,7 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
         &["@keyspace", "@read", "@slow"],
         &["request_policy:all_shards", "nondeterministic_output"],
     ),
-    CommandDef::basic(CommandId::Scan, "scan", -2, "Iterate over the keys of the cluster")
+    CommandSpec::basic(CommandId::Scan, "scan", -2, "Iterate over the keys of the cluster")
         .redis("2.8.0", "generic")
         .with_flags(
             &["readonly"],
@@ -297,7 +294,7 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
             Argument::new("count", "integer").after("COUNT").optional(),
             Argument::new("type", "string").after("TYPE").optional(),
         ]),
-    CommandDef::basic(CommandId::Keys, "keys", 2, "Get all keys in the cluster that match a pattern")
+    CommandSpec::basic(CommandId::Keys, "keys", 2, "Get all keys in the cluster that match a pattern")
         .redis("1.0.0", "generic")
         .with_flags(
             &["readonly"],
@@ -306,27 +303,27 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
         )
         .with_complexity("O(N) where N is the number of keys; every slot is listed.")
         .with_args(&[Argument::new("pattern", "pattern")]),
-    CommandDef::basic(CommandId::Flush, "flushall", -1, "Delete all keys in the cluster; needs --allow-flush")
+    CommandSpec::basic(CommandId::Flush, "flushall", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
         .with_complexity("O(N) where N is the number of keys; each is deleted individually.")
         .with_args(&[Argument::of("flush-type", "oneof", FLUSH_MODES).optional()]),
-    CommandDef::basic(CommandId::Flush, "flushdb", -1, "Delete all keys in the cluster; needs --allow-flush")
+    CommandSpec::basic(CommandId::Flush, "flushdb", -1, "Delete all keys in the cluster; needs --allow-flush")
         .redis("1.0.0", "server")
         .with_flags(&["write"], &["@keyspace", "@write", "@slow", "@dangerous"], ALL_SHARDS_OK)
         .with_complexity("O(N) where N is the number of keys; each is deleted individually.")
         .with_args(&[Argument::of("flush-type", "oneof", FLUSH_MODES).optional()]),
-    CommandDef::basic(CommandId::Quit, "quit", -1, "Close the connection").redis("1.0.0", "connection").with_flags(
+    CommandSpec::basic(CommandId::Quit, "quit", -1, "Close the connection").redis("1.0.0", "connection").with_flags(
         HANDSHAKE,
         FAST_CONNECTION,
         &[],
     ),
-    CommandDef::basic(CommandId::Reset, "reset", 1, "Reset the connection").redis("6.2.0", "connection").with_flags(
+    CommandSpec::basic(CommandId::Reset, "reset", 1, "Reset the connection").redis("6.2.0", "connection").with_flags(
         HANDSHAKE,
         FAST_CONNECTION,
         &[],
     ),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::Multi,
         "multi",
         1,
@@ -334,21 +331,21 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
     )
     .redis("1.2.0", "transactions")
     .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandDef::basic(CommandId::Exec, "exec", 1, "Run the commands of a transaction")
+    CommandSpec::basic(CommandId::Exec, "exec", 1, "Run the commands of a transaction")
         .redis("1.2.0", "transactions")
         .with_flags(&["noscript", "loading", "stale", "skip_slowlog"], &["@slow", "@transaction"], &[]),
-    CommandDef::basic(CommandId::Discard, "discard", 1, "Discard a transaction block")
+    CommandSpec::basic(CommandId::Discard, "discard", 1, "Discard a transaction block")
         .redis("2.0.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandDef::basic(CommandId::Watch, "watch", -2, "Make the next transaction fail if its key changes")
+    CommandSpec::basic(CommandId::Watch, "watch", -2, "Make the next transaction fail if its key changes")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[])
         .keys(-1, 1, &["RO"])
         .with_args(&[KEY.multiple()]),
-    CommandDef::basic(CommandId::Unwatch, "unwatch", 1, "Stop watching the key")
+    CommandSpec::basic(CommandId::Unwatch, "unwatch", 1, "Stop watching the key")
         .redis("2.2.0", "transactions")
         .with_flags(TRANSACTION_FLAGS, FAST_TRANSACTION, &[]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::Consistency,
         "consistency",
         -1,
@@ -359,11 +356,11 @@ pub(super) const DEFINITIONS: &[CommandDef] = &[
         Argument::of("read-level", "oneof", LEVELS).after("READ").optional(),
         Argument::of("write-level", "oneof", LEVELS).after("WRITE").optional(),
     ]),
-    CommandDef::basic(CommandId::Ring, "ring", -1, "Get this node's view of the ring, as JSON")
+    CommandSpec::basic(CommandId::Ring, "ring", -1, "Get this node's view of the ring, as JSON")
         .with_flags(RING_FLAGS, ADMIN, &[])
         .with_complexity("O(N) where N is the number of members")
-        .with_subcommands(table!(RING_SUBCOMMANDS)),
-    CommandDef::basic(CommandId::Records, "records", -2, "A container for backup and restore commands")
+        .with_subcommands(RING_SUBCOMMANDS),
+    CommandSpec::basic(CommandId::Records, "records", -2, "A container for backup and restore commands")
         .with_flags(&[], ADMIN, &[])
-        .with_subcommands(table!(RECORDS_SUBCOMMANDS)),
+        .with_subcommands(RECORDS_SUBCOMMANDS),
 ];

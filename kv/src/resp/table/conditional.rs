@@ -2,7 +2,6 @@
 
 use super::{
     common::{EXPIRY_OPTIONS, FLUSH_MODES, KEY, VALUE, WRITES, WRITES_STRINGS},
-    definition::{CommandDef, table},
     spec::{Argument, CommandSpec, Strings},
     verb::{
         ScriptVerb::{self, *},
@@ -66,8 +65,8 @@ pub(super) const fn string(
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandDef {
-    CommandDef::new(Verb::Update(verb), name, arity, summary)
+) -> CommandSpec {
+    CommandSpec::new(Verb::Update(verb), name, arity, summary)
         .redis(since, "string")
         .with_flags(FAST_WRITES, &["@write", "@string", "@fast"], &[])
         .keys(1, 1, UPDATES)
@@ -80,7 +79,7 @@ const fn expiry(
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandDef {
+) -> CommandSpec {
     string(verb, name, arity, since, summary)
         .redis(since, "generic")
         .with_flags(FAST_CHANGES, &["@keyspace", "@write", "@fast"], &[])
@@ -93,64 +92,64 @@ const fn script(
     arity: i8,
     since: &'static str,
     summary: &'static str,
-) -> CommandDef {
-    CommandDef::new(Verb::Script(verb), name, arity, summary)
+) -> CommandSpec {
+    CommandSpec::new(Verb::Script(verb), name, arity, summary)
         .redis(since, "scripting")
         .with_flags(EVAL_FLAGS, SCRIPTING, &[])
         .with_complexity("Depends on the script that is executed.")
 }
 
-pub(super) const INCR: CommandDef =
+pub(super) const INCR: CommandSpec =
     string(Incr, "incr", 2, "1.0.0", "Increment the integer value of a key by one");
-pub(super) const DECR: CommandDef =
+pub(super) const DECR: CommandSpec =
     string(Decr, "decr", 2, "1.0.0", "Decrement the integer value of a key by one");
-pub(super) const INCRBY: CommandDef =
+pub(super) const INCRBY: CommandSpec =
     string(IncrBy, "incrby", 3, "1.0.0", "Add to the integer value of a key")
         .with_args(&[KEY, integer("increment")]);
-pub(super) const DECRBY: CommandDef =
+pub(super) const DECRBY: CommandSpec =
     string(DecrBy, "decrby", 3, "1.0.0", "Subtract from the integer value of a key")
         .with_args(&[KEY, integer("decrement")]);
-pub(super) const INCRBYFLOAT: CommandDef =
+pub(super) const INCRBYFLOAT: CommandSpec =
     string(IncrByFloat, "incrbyfloat", 3, "2.6.0", "Add to the floating-point value of a key")
         .with_args(&[KEY, Argument::new("increment", "double")]);
-pub(super) const SETNX: CommandDef =
+pub(super) const SETNX: CommandSpec =
     string(SetNx, "setnx", 3, "1.0.0", "Set the value of a key if the key does not exist")
         .keys(1, 1, &["OW", "insert"])
         .with_args(&[KEY, VALUE]);
-pub(super) const GETSET: CommandDef =
+pub(super) const GETSET: CommandSpec =
     string(GetSet, "getset", 3, "1.0.0", "Set the value of a key, and get its previous value")
         .with_args(&[KEY, VALUE]);
-pub(super) const GETDEL: CommandDef =
+pub(super) const GETDEL: CommandSpec =
     string(GetDel, "getdel", 2, "6.2.0", "Get the value of a key, and delete the key")
         .with_flags(FAST_CHANGES, &["@write", "@string", "@fast"], &[])
         .keys(1, 1, &["RW", "access", "delete"]);
-pub(super) const GETEX: CommandDef =
+pub(super) const GETEX: CommandSpec =
     string(GetEx, "getex", -2, "6.2.0", "Get the value of a key, and change its expiration")
         .with_flags(FAST_CHANGES, &["@write", "@string", "@fast"], &[])
         .with_args(GETEX_ARGS);
-pub(super) const APPEND: CommandDef =
+pub(super) const APPEND: CommandSpec =
     string(Append, "append", 3, "2.0.0", "Append to the value of a key")
         .keys(1, 1, &["RW", "insert"])
         .with_args(&[KEY, VALUE]);
-pub(super) const SETRANGE: CommandDef =
+pub(super) const SETRANGE: CommandSpec =
     string(SetRange, "setrange", 4, "2.2.0", "Overwrite part of the value of a key")
         .with_flags(WRITES, WRITES_STRINGS, &[])
         .keys(1, 1, &["RW", "update"])
         .with_args(&[KEY, integer("offset"), VALUE]);
 
-pub(super) const EXPIRE: CommandDef =
+pub(super) const EXPIRE: CommandSpec =
     expiry(Expire, "expire", -3, "1.0.0", "Set the time to live of a key in seconds").with_args(&[
         KEY,
         integer("seconds"),
         TTL_CONDITION,
     ]);
-pub(super) const PEXPIRE: CommandDef =
+pub(super) const PEXPIRE: CommandSpec =
     expiry(PExpire, "pexpire", -3, "2.6.0", "Set the time to live of a key in milliseconds")
         .with_args(&[KEY, integer("milliseconds"), TTL_CONDITION]);
-pub(super) const EXPIREAT: CommandDef =
+pub(super) const EXPIREAT: CommandSpec =
     expiry(ExpireAt, "expireat", -3, "1.2.0", "Set the expiration of a key as a Unix timestamp")
         .with_args(&[KEY, Argument::new("unix-time-seconds", "unix-time"), TTL_CONDITION]);
-pub(super) const PEXPIREAT: CommandDef = expiry(
+pub(super) const PEXPIREAT: CommandSpec = expiry(
     PExpireAt,
     "pexpireat",
     -3,
@@ -158,20 +157,20 @@ pub(super) const PEXPIREAT: CommandDef = expiry(
     "Set the expiration of a key as a Unix timestamp in milliseconds",
 )
 .with_args(&[KEY, Argument::new("unix-time-milliseconds", "unix-time"), TTL_CONDITION]);
-pub(super) const PERSIST: CommandDef =
+pub(super) const PERSIST: CommandSpec =
     expiry(Persist, "persist", 2, "2.2.0", "Remove the expiration of a key");
 
-pub(super) const EVAL: CommandDef =
+pub(super) const EVAL: CommandSpec =
     script(Eval, "eval", -3, "2.6.0", "Run a Lua script on at most one key")
         .with_args(&script_args("script"));
-pub(super) const EVALSHA: CommandDef =
+pub(super) const EVALSHA: CommandSpec =
     script(EvalSha, "evalsha", -3, "2.6.0", "Run a cached Lua script on at most one key")
         .with_args(&script_args("sha1"));
-pub(super) const EVAL_RO: CommandDef =
+pub(super) const EVAL_RO: CommandSpec =
     script(EvalRo, "eval_ro", -3, "7.0.0", "Run a read-only Lua script on at most one key")
         .with_flags(EVAL_RO_FLAGS, SCRIPTING, &[])
         .with_args(&script_args("script"));
-pub(super) const EVALSHA_RO: CommandDef = script(
+pub(super) const EVALSHA_RO: CommandSpec = script(
     EvalShaRo,
     "evalsha_ro",
     -3,
@@ -180,14 +179,14 @@ pub(super) const EVALSHA_RO: CommandDef = script(
 )
 .with_flags(EVAL_RO_FLAGS, SCRIPTING, &[])
 .with_args(&script_args("sha1"));
-pub(super) const SCRIPT: CommandDef =
-    CommandDef::new(Verb::ScriptContainer, "script", -2, "A container for script cache commands")
+pub(super) const SCRIPT: CommandSpec =
+    CommandSpec::new(Verb::ScriptContainer, "script", -2, "A container for script cache commands")
         .redis("2.6.0", "scripting")
         .with_flags(&[], &["@slow"], &[])
         .with_complexity("Depends on subcommand.")
-        .with_subcommands(table!(SCRIPT_SUBCOMMANDS));
+        .with_subcommands(SCRIPT_SUBCOMMANDS);
 
-const SCRIPT_SUBCOMMANDS: &[CommandDef] = &[
+const SCRIPT_SUBCOMMANDS: &[CommandSpec] = &[
     script(Exists, "script|exists", -3, "2.6.0", "Check which scripts this node has cached")
         .with_flags(
             &["noscript"],

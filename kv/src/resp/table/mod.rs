@@ -5,7 +5,6 @@
 mod access;
 pub(super) mod commands;
 pub(super) mod common;
-mod compat;
 mod conditional;
 mod definition;
 pub mod introspection;
@@ -15,8 +14,7 @@ pub mod unsupported;
 pub mod verb;
 
 pub use self::commands::COMMANDS;
-pub(crate) use self::definition::CommandDef;
-use self::{commands::DEFINITIONS, spec::CommandSpec, verb::Verb};
+use self::spec::CommandSpec;
 
 /// The Redis version reported to clients and tools, whose protocol and COMMAND, HELLO and INFO replies Orrery follows.
 ///
@@ -24,43 +22,17 @@ use self::{commands::DEFINITIONS, spec::CommandSpec, verb::Verb};
 /// that Orrery lacks is rejected by name.
 pub const REDIS_VERSION: &str = "7.0.0";
 
-/// The result of searching the table.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Search {
-    Found(&'static CommandDef),
-    /// The command exists, but has no such subcommand.
-    NoSubcommand(&'static CommandDef),
-    Unknown,
-}
-
-impl CommandDef {
-    /// Like [`CommandSpec::lookup`], for the definition.
-    pub(crate) fn search<'a>(name: &[u8], mut following: impl Iterator<Item = &'a [u8]>) -> Search {
-        let is_named = |entry: &&Self| name.eq_ignore_ascii_case(entry.name.as_bytes());
-        let Some(entry) = DEFINITIONS.iter().find(is_named) else { return Search::Unknown };
-        if entry.subcommands.is_empty() {
-            return Search::Found(entry);
-        }
-        let Some(word) = following.next() else { return Search::Found(entry) };
-        let is_match = |sub: &&Self| word.eq_ignore_ascii_case(sub.own_name().as_bytes());
-        entry.subcommands.iter().find(is_match).map_or(Search::NoSubcommand(entry), Search::Found)
-    }
-}
-
 impl CommandSpec {
     /// Looks up a command by its name and, if it has subcommands, by the next argument. Case is ignored.
-    pub fn lookup<'a>(name: &[u8], following: impl Iterator<Item = &'a [u8]>) -> Lookup {
-        match CommandDef::search(name, following) {
-            Search::Found(entry) => Lookup::Entry(entry),
-            Search::NoSubcommand(entry) => Lookup::NoSubcommand(entry),
-            Search::Unknown => Lookup::Nothing,
+    pub fn lookup<'a>(name: &[u8], mut following: impl Iterator<Item = &'a [u8]>) -> Lookup {
+        let is_named = |entry: &&Self| name.eq_ignore_ascii_case(entry.name.as_bytes());
+        let Some(entry) = COMMANDS.iter().find(is_named) else { return Lookup::Nothing };
+        if entry.subcommands.is_empty() {
+            return Lookup::Entry(entry);
         }
-    }
-
-    /// Looks up the verb of the command with this name.
-    pub fn verb(&self) -> Option<Verb> {
-        let mut all = DEFINITIONS.iter().flat_map(|it| [it].into_iter().chain(it.subcommands));
-        all.find(|entry| entry.name == self.name).map(|entry| entry.verb)
+        let Some(word) = following.next() else { return Lookup::Entry(entry) };
+        let is_match = |sub: &&Self| word.eq_ignore_ascii_case(sub.own_name().as_bytes());
+        entry.subcommands.iter().find(is_match).map_or(Lookup::NoSubcommand(entry), Lookup::Entry)
     }
 
     /// Looks up a command or subcommand by its full name, such as `client|id`.
@@ -85,16 +57,14 @@ pub enum Lookup {
     Nothing,
 }
 
-released_names!(resp::table);
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_synonyms_share_a_verb() {
-        let first = |verb| CommandSpec::all().find(|it| it.verb() == verb).unwrap().name;
-        let repeats = CommandSpec::all().filter(|it| first(it.verb()) != it.name);
+        let first = |verb| CommandSpec::all().find(|it| it.verb == verb).unwrap().name;
+        let repeats = CommandSpec::all().filter(|it| first(it.verb) != it.name);
         assert_eq!(
             Vec::from_iter(repeats.map(|it| it.name)),
             ["touch", "substr", "client|no-touch", "readwrite", "asking", "flushdb"]
@@ -105,19 +75,19 @@ mod tests {
     fn every_command_is_found_by_name_and_has_a_summary() {
         for entry in COMMANDS {
             let found = CommandSpec::lookup(entry.name.to_uppercase().as_bytes(), [].into_iter());
-            assert!(matches!(found, Lookup::Entry(found) if found.word == entry.word), "{entry:?}");
+            assert!(matches!(found, Lookup::Entry(found) if found.verb == entry.verb), "{entry:?}");
             for sub in entry.subcommands {
                 let found = CommandSpec::lookup(
                     entry.name.as_bytes(),
                     [sub.own_name().as_bytes()].into_iter(),
                 );
-                assert!(matches!(found, Lookup::Entry(found) if found.word == sub.word), "{sub:?}");
+                assert!(matches!(found, Lookup::Entry(found) if found.verb == sub.verb), "{sub:?}");
                 assert!(sub.name.starts_with(&format!("{}|", entry.name)), "{}", sub.name);
             }
             for entry in [entry].into_iter().chain(entry.subcommands) {
                 assert_eq!(
-                    CommandSpec::named(entry.name.as_bytes()).map(|e| e.word),
-                    Some(entry.word)
+                    CommandSpec::named(entry.name.as_bytes()).map(|e| e.verb),
+                    Some(entry.verb)
                 );
                 assert!(!entry.summary.is_empty(), "{}", entry.name);
                 assert_ne!(entry.arity, 0, "{}", entry.name);

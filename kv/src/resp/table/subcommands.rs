@@ -5,9 +5,10 @@ use super::{
         ADMIN, ADMIN_CONNECTION, CLIENT_ADMIN_FLAGS, CLIENT_FLAGS, KEY, LOADING_FLAGS, NAMES, NODE,
         RING_FLAGS, SLOW_CONNECTION, UNORDERED, VALUE,
     },
-    definition::CommandDef,
-    spec::{Argument, ClientSubcommand, ClusterSubcommand, CommandId, SlowSubcommand, Strings},
+    spec::CommandSpec,
+    spec::{Argument, Strings},
     verb::{AccessVerb, AdminVerb, Verb},
+    verb::{ClientSubcommand, ClusterSubcommand, CommandId, SlowSubcommand},
 };
 
 pub(crate) const LEVELS: &[Argument] = &[
@@ -24,11 +25,11 @@ const COMMAND_FILTERS: &[Argument] = &[
     Argument::new("pattern", "pattern").after("PATTERN"),
 ];
 
-pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
-    CommandDef::basic(CommandId::CommandCount, "command|count", 2, "Get total number of commands")
+pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::basic(CommandId::CommandCount, "command|count", 2, "Get total number of commands")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::CommandDocs,
         "command|docs",
         -2,
@@ -38,7 +39,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::CommandGetkeys,
         "command|getkeys",
         -4,
@@ -47,7 +48,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
     .redis("2.8.13", "server")
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[])
     .with_complexity("O(N) where N is the number of arguments to the command"),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::CommandInfo,
         "command|info",
         -2,
@@ -57,7 +58,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandDef::basic(CommandId::CommandList, "command|list", -2, "Get an array of command names")
+    CommandSpec::basic(CommandId::CommandList, "command|list", -2, "Get an array of command names")
         .redis("7.0.0", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
         .with_complexity("O(N) where N is the total number of commands")
@@ -66,7 +67,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandDef] = &[
             .optional()]),
 ];
 
-pub(crate) const CLIENT_SUBCOMMANDS: &[CommandDef] = &[
+pub(crate) const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
     client_spec(
         ClientSubcommand::Deadline,
         "client|deadline",
@@ -81,7 +82,7 @@ pub(crate) const CLIENT_SUBCOMMANDS: &[CommandDef] = &[
     client_spec(ClientSubcommand::Info, "client|info", 2, "Get information about the current connection")
         .redis("6.2.0", "connection")
         .with_flags(CLIENT_FLAGS, SLOW_CONNECTION, NONDETERMINISTIC),
-    CommandDef::new(Verb::Access(AccessVerb::ClientKill), "client|kill", -3, "Kill the connection of a client")
+    CommandSpec::new(Verb::Access(AccessVerb::ClientKill), "client|kill", -3, "Kill the connection of a client")
         .redis("2.4.0", "connection")
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, &[])
         .with_complexity("O(N) where N is the number of client connections")
@@ -99,11 +100,11 @@ pub(crate) const CLIENT_SUBCOMMANDS: &[CommandDef] = &[
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, NONDETERMINISTIC)
         .with_complexity("O(N) where N is the number of client connections")
         .with_args(&[CLIENT_TYPE, Argument::new("client-id", "integer").after("ID").optional().multiple()]),
-    CommandDef::basic(CommandId::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
+    CommandSpec::basic(CommandId::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
         .redis("7.0.0", "connection")
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
-    CommandDef::basic(CommandId::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
+    CommandSpec::basic(CommandId::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
         .redis("7.2.0", "connection")
         .with_flags(CLIENT_FLAGS, SLOW_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
@@ -135,8 +136,8 @@ const fn client_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandDef {
-    CommandDef::basic(CommandId::ClientAbout(word), name, arity, summary).with_flags(
+) -> CommandSpec {
+    CommandSpec::basic(CommandId::ClientAbout(word), name, arity, summary).with_flags(
         CLIENT_FLAGS,
         SLOW_CONNECTION,
         &[],
@@ -146,7 +147,7 @@ const fn client_spec(
 const ON: Argument = Argument::new("on", "pure-token").after("ON");
 const OFF: Argument = Argument::new("off", "pure-token").after("OFF");
 
-pub(crate) const OBJECT_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
+pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
     CommandId::ObjectEncoding,
     "object|encoding",
     3,
@@ -157,7 +158,7 @@ pub(crate) const OBJECT_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
 .second_is_key(&["RO"])
 .with_args(&[KEY])];
 
-pub(crate) const MEMORY_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
+pub(crate) const MEMORY_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
     CommandId::MemoryUsage,
     "memory|usage",
     -3,
@@ -171,7 +172,7 @@ pub(crate) const MEMORY_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
 const SLOWLOG_FLAGS: Strings = &["admin", "loading", "stale"];
 const LATENCY_FLAGS: Strings = &["admin", "noscript", "loading", "stale"];
 
-pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandDef] = &[
+pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandSpec] = &[
     slow_spec(SlowSubcommand::Commands, "slowlog|get", -2, "Get the slow log's entries")
         .with_flags(SLOWLOG_FLAGS, ADMIN, &["request_policy:all_nodes", "nondeterministic_output"])
         .with_complexity("O(N) where N is the number of entries returned")
@@ -189,7 +190,7 @@ pub(crate) const SLOWLOG_SUBCOMMANDS: &[CommandDef] = &[
         ),
 ];
 
-pub(crate) const LATENCY_SUBCOMMANDS: &[CommandDef] = &[
+pub(crate) const LATENCY_SUBCOMMANDS: &[CommandSpec] = &[
     slow_spec(SlowSubcommand::History, "latency|history", 3, "Get the latency samples of an event")
         .with_args(&[Argument::new("event", "string")]),
     slow_spec(
@@ -217,10 +218,10 @@ const fn slow_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandDef {
+) -> CommandSpec {
     // Each subcommand dates from the same Redis version as its container.
     let since = if name.as_bytes()[0] == b's' { "2.2.12" } else { "2.8.13" };
-    CommandDef::basic(CommandId::SlowAbout(word), name, arity, summary)
+    CommandSpec::basic(CommandId::SlowAbout(word), name, arity, summary)
         .redis(since, "server")
         .with_flags(
             LATENCY_FLAGS,
@@ -229,7 +230,7 @@ const fn slow_spec(
         )
 }
 
-pub(crate) const CONFIG_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
+pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
     CommandId::ConfigGet,
     "config|get",
     -3,
@@ -240,22 +241,22 @@ pub(crate) const CONFIG_SUBCOMMANDS: &[CommandDef] = &[CommandDef::basic(
 .with_complexity("O(N) when N is the number of configuration parameters provided")
 .with_args(&[Argument::new("parameter", "string").multiple()])];
 
-pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
-    CommandDef::basic(
+pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::basic(
         CommandId::RingCancel,
         "ring|cancel",
         2,
         "Cancel the membership change in progress",
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
-    CommandDef::new(
+    CommandSpec::new(
         Verb::Admin(AdminVerb::RingUpgrade),
         "ring|upgrade",
         2,
-        "Enable conditional writes in a cluster of an earlier release",
+        "No effect; the members enable conditional writes by themselves",
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::RingEvict,
         "ring|evict",
         -3,
@@ -268,7 +269,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
         Argument::new("force", "pure-token").after("FORCE").optional(),
         Argument::new("accept-loss", "pure-token").after("ACCEPT-LOSS").optional(),
     ]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::RingJoin,
         "ring|join",
         3,
@@ -276,7 +277,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     )
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_args(&[Argument::new("address", "string")]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::RingLeave,
         "ring|leave",
         3,
@@ -285,7 +286,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_complexity("O(N) where N is the number of records that move")
     .with_args(&[NODE]),
-    CommandDef::new(
+    CommandSpec::new(
         Verb::Admin(AdminVerb::RingLeaveZone),
         "ring|leave-zone",
         3,
@@ -294,7 +295,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_complexity("O(N) where N is the number of records that move")
     .with_args(&[Argument::new("zone", "string")]),
-    CommandDef::new(
+    CommandSpec::new(
         Verb::Admin(AdminVerb::RingLimits),
         "ring|limits",
         -4,
@@ -305,7 +306,7 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
         Argument::new("length", "integer").after("MAX-KEY").optional(),
         Argument::new("length", "integer").after("MAX-VALUE").optional(),
     ]),
-    CommandDef::new(
+    CommandSpec::new(
         Verb::Admin(AdminVerb::RingRebalance),
         "ring|rebalance",
         -2,
@@ -322,8 +323,8 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandDef] = &[
     ]),
 ];
 
-pub(crate) const RECORDS_SUBCOMMANDS: &[CommandDef] = &[
-    CommandDef::basic(
+pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
+    CommandSpec::basic(
         CommandId::RecordsList,
         "records|list",
         -5,
@@ -337,7 +338,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandDef] = &[
         Argument::new("count", "integer"),
         Argument::new("after-key", "string").optional(),
     ]),
-    CommandDef::basic(
+    CommandSpec::basic(
         CommandId::RecordsRestore,
         "records|restore",
         -5,
@@ -357,7 +358,7 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandDef] = &[
     ]),
 ];
 
-pub(crate) const CLUSTER_SUBCOMMANDS: &[CommandDef] = &[
+pub(crate) const CLUSTER_SUBCOMMANDS: &[CommandSpec] = &[
     cluster_spec(
         ClusterSubcommand::Slots,
         "cluster|slots",
@@ -422,8 +423,8 @@ const fn cluster_spec(
     name: &'static str,
     arity: i8,
     summary: &'static str,
-) -> CommandDef {
-    CommandDef::basic(CommandId::ClusterAbout(word), name, arity, summary)
+) -> CommandSpec {
+    CommandSpec::basic(CommandId::ClusterAbout(word), name, arity, summary)
         .redis("3.0.0", "cluster")
         .with_flags(&["stale"], &["@slow"], &[])
 }

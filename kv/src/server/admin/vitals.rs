@@ -47,7 +47,7 @@ pub fn measure(server: &Server) -> Vitals {
         hints: undelivered_hints as u64,
         slots_to_pull: lag.slots_to_pull as u64,
         slots_to_hand_over: lag.slots_to_hand_over as u64,
-        largest_record: Some(largest_record(node)),
+        largest_record: largest_record(node),
     }
 }
 

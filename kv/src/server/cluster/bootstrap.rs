@@ -4,9 +4,6 @@
 //!
 //! A founder forms the cluster once all others wait to form it too, or one of them has formed it. Otherwise a majority
 //! whose volumes are not mounted would serve an empty cluster while the others are down.
-//!
-//! Earlier releases keep the *round-robin* tokens of [`Ring::form`], and this one spreads them, which changes the cluster
-//! id. A process that finds its cluster running with round-robin tokens takes those too.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,20 +11,17 @@ use anyhow::{Result, anyhow, bail};
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
-use super::{
-    handshake::{self, WITH_CONDITIONAL_WRITES},
-    transport,
-};
+use super::transport;
 use crate::{
     core::{
-        ring::{ClusterId, RING_SIZE, Ring, RingError},
+        ring::{RING_SIZE, Ring},
         types::NodeId,
     },
     node::durability::recovery::Recovered,
     server::{
         config::{
             identity::{self, Identity},
-            settings::{Settings, Start},
+            settings::Settings,
         },
         net::{
             dial,
@@ -36,7 +30,7 @@ use crate::{
         },
         platform::{JoinSet, TcpStream, spreads_tokens},
     },
-    wire::{Purpose, Refusal, Welcome},
+    wire::{Refusal, Welcome},
 };
 
 /// A running member of a previous cluster replies within this time.
@@ -55,7 +49,8 @@ pub fn form(
     replication: usize,
     name: &str,
 ) -> Result<Identity> {
-    let mut ring = round_robin_ring(settings, members, replication, name)?;
+    let ring = Ring::form(members, replication, RING_SIZE)?;
+    let mut ring = ring.with_limits(settings.node.limits)?.named(name)?.with_conditional_writes();
     if spreads_tokens() {
         ring = ring.with_spread_tokens();
     }
@@ -70,21 +65,6 @@ pub fn form(
         )
     })?;
     Ok(Identity { ring: Arc::new(ring), me, instance: identity::random() })
-}
-
-/// Builds the first ring with the tokens and the cluster id that earlier releases give it.
-fn round_robin_ring(
-    settings: &Settings,
-    members: &[String],
-    replication: usize,
-    name: &str,
-) -> Result<Ring, RingError> {
-    let ring = Ring::form(members, replication, RING_SIZE)?;
-    let mut ring = ring.with_limits(settings.node.limits)?.named(name)?;
-    if handshake::newest() >= WITH_CONDITIONAL_WRITES {
-        ring = ring.with_conditional_writes();
-    }
-    Ok(ring)
 }
 
 /// Checks that no process is listed twice among the initial members, which would give the ring a member that does not
@@ -137,19 +117,13 @@ fn others(ring: &Ring, me: Option<NodeId>) -> Vec<String> {
 }
 
 /// Waits for the other founders, and checks that bootstrapping would not create a second cluster, beside that of a founder
-/// or the one that this process was in before. If an earlier release has formed the cluster of these settings, gives
-/// `identity` the first ring of that cluster.
+/// or the one that this process was in before.
 ///
 /// # Errors
 ///
 /// Such a cluster is running.
-pub async fn check(
-    auth: &PeerAuth,
-    settings: &Settings,
-    identity: &mut Identity,
-    before: &Recovered,
-) -> Result<()> {
-    identity.ring = agreed_ring(auth, settings, identity).await?;
+pub async fn check(auth: &PeerAuth, identity: &Identity, before: &Recovered) -> Result<()> {
+    wait_for_founders(auth, identity).await?;
     match before.ring() {
         Some(ring) => check_previous_cluster_gone(auth, ring, before.member()).await,
         None => Ok(()),
@@ -179,7 +153,7 @@ async fn probe(
         let resolved = resolved.to_string();
         let cluster = ring.cluster();
         probes.spawn(async move {
-            let reply = transport::greet(&auth, &address, &resolved, Purpose::Form(cluster));
+            let reply = transport::greet(&auth, &address, &resolved, cluster);
             let reply = timeout(limit, reply).await.ok();
             Probe { address, resolved, reply }
         });
@@ -187,24 +161,17 @@ async fn probe(
     Ok(probes)
 }
 
-/// Returns the first ring, once all other founders wait to form it too, or some founder is running.
+/// Waits until all other founders wait to form the same cluster, or some founder is running it.
 ///
 /// # Errors
 ///
-/// See [`running_ring`].
-async fn agreed_ring(
-    auth: &PeerAuth,
-    settings: &Settings,
-    Identity { ring, me, .. }: &Identity,
-) -> Result<Arc<Ring>> {
+/// See [`is_running`].
+async fn wait_for_founders(auth: &PeerAuth, Identity { ring, me, .. }: &Identity) -> Result<()> {
     let mut missing = others(ring, Some(*me));
     let mut logged = Vec::new();
     loop {
-        if let Some(running) = running_ring(auth, settings, ring, &mut missing).await? {
-            return Ok(running);
-        }
-        if missing.is_empty() {
-            return Ok(ring.clone());
+        if is_running(auth, ring, &mut missing).await? || missing.is_empty() {
+            return Ok(());
         }
 
         if missing != logged {
@@ -220,24 +187,17 @@ async fn agreed_ring(
     }
 }
 
-/// Probes the `missing` founders, and removes those that wait to form `ring`. If any is running, returns its first ring:
-/// `ring`, or the round-robin one.
+/// Probes the `missing` founders, and removes those that wait to form `ring`. Returns whether any is running its cluster.
 ///
 /// # Errors
 ///
-/// One of them belongs to another cluster, and clients would find two. Or they have different rings, or one speaks no
-/// common protocol version, or has other credentials.
-async fn running_ring(
-    auth: &PeerAuth,
-    settings: &Settings,
-    ring: &Arc<Ring>,
-    missing: &mut Vec<String>,
-) -> Result<Option<Arc<Ring>>> {
+/// One of them belongs to another cluster, and clients would find two. Or one speaks no common protocol version, or has
+/// other credentials.
+async fn is_running(auth: &PeerAuth, ring: &Ring, missing: &mut Vec<String>) -> Result<bool> {
     // The cluster forms only if the founders reply, so each step gets as long as it does for a link: the connection, TLS or the
     // proof, and the handshake.
     let mut probes = probe(auth, ring, missing.clone(), 3 * HANDSHAKE_TIMEOUT).await?;
-    let mut with_own_ring = None;
-    let mut with_round_robin = None;
+    let mut is_running = false;
 
     while let Some(found) = probes.join_next().await {
         let Probe { address, reply, .. } = found?;
@@ -250,21 +210,18 @@ async fn running_ring(
         };
 
         match reply {
-            Welcome::Accepted(_) => with_own_ring = Some(address),
+            Welcome::Accepted(_) => is_running = true,
             Welcome::Refused(refusal @ Refusal::Protocol(_)) => {
                 bail!(
                     "{address} is already running, but its cluster id cannot be checked: {refusal}"
                 );
             }
-            Welcome::Refused(Refusal::Cluster(theirs)) => {
-                let Some(their_ring) = round_robin_ring_with_id(settings, theirs) else {
-                    bail!(
-                        "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
-                         join that cluster, start this process with --join {address}. If all nodes were just started, give them \
-                         the same options, including --max-key and --max-value. To form a new cluster, first stop that process and empty its data directory"
-                    );
-                };
-                with_round_robin = Some((address, their_ring));
+            Welcome::Refused(Refusal::Cluster(_)) => {
+                bail!(
+                    "{address} belongs to another cluster; refusing to bootstrap a second one from --initial-cluster. To \
+                     join that cluster, start this process with --join {address}. If all nodes were just started, give them \
+                     the same options, including --max-key and --max-value. To form a new cluster, first stop that process and empty its data directory"
+                );
             }
             Welcome::Refused(refusal @ Refusal::Address(_)) => {
                 bail!("cannot form a cluster with {address}: {refusal}");
@@ -273,26 +230,7 @@ async fn running_ring(
             Welcome::Refused(_) | Welcome::Member(_) => {}
         }
     }
-
-    let Some((address, their_ring)) = with_round_robin else {
-        return Ok(with_own_ring.map(|_| ring.clone()));
-    };
-    if let Some(other) = with_own_ring {
-        bail!(
-            "{address} and {other} belong to different clusters, because an earlier release formed that of {address}, \
-             with other tokens; refusing to bootstrap. Stop the members of the cluster that you do not need, move their \
-             data directories away, and start them again with this release"
-        );
-    }
-    info!(cluster = %their_ring.cluster(), member = address, "an earlier release formed this cluster; using its tokens");
-    Ok(Some(Arc::new(their_ring)))
-}
-
-/// Returns the round-robin ring that the settings describe, if it has this cluster id.
-fn round_robin_ring_with_id(settings: &Settings, cluster: ClusterId) -> Option<Ring> {
-    let Start::Form { members, replication, name } = &settings.start else { return None };
-    let ring = round_robin_ring(settings, members, *replication, name).ok()?;
-    (ring.cluster() == cluster).then_some(ring)
+    Ok(is_running)
 }
 
 /// Checks that no member of this process's previous cluster is running, before it bootstraps alone from that cluster's
@@ -363,10 +301,7 @@ pub fn form_alone(settings: &Settings, before: &Ring) -> Result<Identity> {
     let ring = Ring::form(&members, before.replication(), before.size())?;
     let ring = ring.with_limits(before.limits())?;
     let unique_name = identity::random().to_string();
-    let mut ring = ring.named(&unique_name)?;
-    if before.has_conditional_writes() {
-        ring = ring.with_conditional_writes();
-    }
+    let ring = ring.named(&unique_name)?.with_conditional_writes();
 
     let me = *ring.members().keys().next().expect("the ring has one member");
     Ok(Identity { ring: Arc::new(ring), me, instance: identity::random() })

@@ -24,16 +24,12 @@ use tokio::{
 use tracing::{debug, error, info, warn};
 
 use super::{
-    feedback::{self, Feedback},
+    feedback::Feedback,
     flow_control::SendWindow,
     handshake::{self, LinkReply},
 };
 use crate::{
-    core::{
-        compat::{NEWEST_PROTOCOL, WITH_FLOW_CONTROL},
-        message::Message,
-        types::NodeId,
-    },
+    core::{message::Message, ring::ClusterId, types::NodeId},
     node::sync::atomic::Ordering::Relaxed,
     node::{Outbox, Ports as _, io::delivery::Peer, sync::queue::Queue},
     server::{
@@ -43,10 +39,10 @@ use crate::{
             peer_auth::PeerAuth,
         },
         platform::Stream,
-        shared::status::Status,
+        shared::status::{Status, Vitals},
         state::Server,
     },
-    wire::{self, Greeting, Purpose, Refusal, Welcome},
+    wire::{self, Greeting, NEWEST_PROTOCOL, PROBE_PROTOCOL, Purpose, Refusal, Welcome},
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
@@ -252,7 +248,7 @@ struct Link {
     status: Status,
 }
 
-/// Connects to the process that advertises `name`, at one of its addresses, and sends it a handshake in protocol 16.
+/// Connects to the process that advertises `name`, at one of its addresses, and sends it a founder's probe.
 ///
 /// # Errors
 ///
@@ -261,10 +257,10 @@ pub async fn greet(
     auth: &PeerAuth,
     name: &str,
     address: &str,
-    purpose: Purpose,
+    cluster: ClusterId,
 ) -> Result<Welcome> {
     let mut request = Vec::new();
-    wire::encode(&Greeting::new(purpose), &mut request);
+    wire::encode(&Greeting::new(PROBE_PROTOCOL, Purpose::Form(cluster)), &mut request);
     let mut stream = dial::connect_peer(auth, name, address).await?;
     exchange(&mut stream, &request, &mut BytesMut::new()).await
 }
@@ -314,7 +310,7 @@ async fn send_hello(
 }
 
 /// Checks that a peer still speaks nothing newer than `version`. If it was upgraded between its refusal and the next
-/// handshake, the link would keep the old version, and block `RING UPGRADE` for as long as it stays up.
+/// handshake, the link would keep the old version for as long as it stays up.
 async fn confirm_fallback(
     server: &Server,
     peer: NodeId,
@@ -324,7 +320,7 @@ async fn confirm_fallback(
     let newest = handshake::newest();
     let reply = send_hello(server, peer, address, newest).await?.reply;
     ensure!(
-        handshake::fallback(newest, &reply) == Some(version),
+        reply.fallback(newest) == Some(version),
         "the peer restarted with another release during the handshake"
     );
     Ok(())
@@ -340,31 +336,24 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     let mut version = handshake::newest();
     let Answered { stream, input, reply } = loop {
         let answered = send_hello(server, peer, address, version).await?;
-        match handshake::fallback(version, &answered.reply) {
+        match answered.reply.fallback(version) {
             Some(older) => version = older,
             None => break answered,
         }
     };
 
     let (instance, lineage, status) = match reply {
-        // The oldest protocol has neither lineages nor statuses.
-        LinkReply::Accepted(instance) => (instance, None, Status::default()),
-        LinkReply::Linked { instance, lineage, status } => (instance, Some(lineage), status),
+        LinkReply::Linked { instance, lineage, status } => (instance, lineage, status),
         LinkReply::Fenced => return Err(DialError::Fenced),
         LinkReply::Refused(Refusal::Restarted) => return Err(DialError::Rejected),
         LinkReply::Refused(refusal) => {
             return Err(anyhow!("rejected by the peer: {refusal}").into());
         }
-        LinkReply::Member(_) | LinkReply::Wait => {
+        LinkReply::Accepted(_) | LinkReply::Member(_) | LinkReply::Wait => {
             return Err(anyhow!("invalid handshake reply").into());
         }
     };
 
-    if !handshake::supports(version, &server.node.ring()) {
-        let error =
-            anyhow!("the peer runs a release that lacks a feature of this cluster; upgrade it");
-        return Err(error.into());
-    }
     if version < handshake::newest() {
         confirm_fallback(server, peer, address, version).await?;
     }
@@ -377,7 +366,7 @@ async fn connect(server: &Server, peer: NodeId, address: &str) -> Result<Link, D
     server.save_instances().await;
 
     // The process that answered decides the claims that were read above.
-    let verdict = links.answered(peer, instance, lineage.as_ref(), claims);
+    let verdict = links.answered(peer, instance, &lineage, claims);
     if verdict.is_err() {
         return Err(anyhow!("the peer runs on an outdated copy of its data directory").into());
     }
@@ -409,7 +398,7 @@ async fn send_all(
                     Ok(None) => return anyhow!("closed by the peer"),
                     Err(error) => return error,
                 };
-                let Some(feedback) = feedback::decode(version, &frame) else {
+                let Ok(feedback) = wire::decode(&frame) else {
                     return anyhow!("unexpected frame from the peer");
                 };
                 on_feedback(server, peer, feedback, &mut window);
@@ -417,9 +406,8 @@ async fn send_all(
             _ = poll_fn(|cx| queue.poll_take(cx, &mut messages)) => {}
         }
 
-        // An earlier release gets each message in a form that it knows.
         if version < NEWEST_PROTOCOL {
-            messages = messages.drain(..).flat_map(|it| it.for_protocol(version)).collect();
+            messages = messages.drain(..).flat_map(Message::for_previous_release).collect();
         }
         for message in messages.drain(..) {
             let is_accepted = window.push(message);
@@ -432,7 +420,7 @@ async fn send_all(
         if server.node.epoch() > ring.epoch() {
             ring = server.node.ring();
         }
-        let bytes = match send_window(&mut stream, version, &mut window, &mut out).await {
+        let bytes = match send_window(&mut stream, &mut window, &mut out).await {
             Ok(bytes) => bytes,
             Err(error) => return error.into(),
         };
@@ -446,39 +434,28 @@ async fn send_all(
 fn on_feedback(server: &Server, peer: NodeId, feedback: Feedback, window: &mut SendWindow) {
     match feedback {
         Feedback::Acknowledged(offset) => window.acknowledge(offset, Instant::now()),
-        Feedback::Status { status, vitals, gc_grace } => {
-            let has_other_gc_grace = gc_grace.is_some_and(|it| it != server.settings.node.gc_grace);
+        Feedback::Status { status, vitals, gc_grace, largest_record } => {
+            let vitals = Vitals { largest_record, ..vitals };
+            let has_other_gc_grace = gc_grace != server.settings.node.gc_grace;
             server.links.reported(peer, status, vitals, has_other_gc_grace);
         }
         Feedback::Profile(profile) => server.links.set_profile(peer, profile),
     }
 }
 
-/// Writes what the window allows, and returns the number of bytes. `out` is a buffer.
+/// Writes what the window allows, and returns the number of bytes. The remaining messages wait until the peer's
+/// acknowledgement opens the window. `out` is a buffer.
 async fn send_window(
     stream: &mut Stream,
-    version: u16,
     window: &mut SendWindow,
     out: &mut Vec<u8>,
 ) -> io::Result<usize> {
-    let mut bytes = 0;
-    loop {
-        window.encode(out, Instant::now);
-        if out.is_empty() {
-            return Ok(bytes);
-        }
-
-        bytes += out.len();
+    window.encode(out, Instant::now);
+    let bytes = out.len();
+    if bytes > 0 {
         framing::send(stream, out).await?;
         out.clear();
         out.shrink_to(RETAINED_BUFFER_BYTES);
-
-        // The remaining messages wait until the peer's acknowledgement opens the window.
-        if version >= WITH_FLOW_CONTROL {
-            return Ok(bytes);
-        }
-
-        // An earlier release acknowledges nothing, so count everything as acknowledged. Only TCP holds messages back.
-        window.acknowledge(u64::MAX, Instant::now());
     }
+    Ok(bytes)
 }

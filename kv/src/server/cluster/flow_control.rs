@@ -21,8 +21,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::{
     core::{
-        compat::Payload,
-        message::{KeyRequest, Message, batch::MAX_BATCH_ITEMS},
+        message::{Body, KeyRequest, Message, batch::MAX_BATCH_ITEMS},
         types::OpId,
     },
     node::sync::queue::is_heavy,
@@ -157,15 +156,14 @@ impl SendWindow {
 
     /// Returns whether a message is a write that an outstanding batch contains. A coordinator resends items one by one.
     fn is_in_batch(&self, message: &Message) -> bool {
-        let Payload::KeyRequest(write @ KeyRequest::Write { op, .. }) = message.body.payload()
-        else {
+        let Body::KeyRequest(write @ KeyRequest::Write { op, .. }) = &message.body else {
             return false;
         };
 
         // Items are numbered from their batch's id, so the candidate is the nearest batch at or below `op`.
         let nearest = self.outstanding.range(..=MessageId::Batch(*op)).next_back();
         let Some((MessageId::Batch(first), batch)) = nearest else { return false };
-        let Payload::Batch(encoded) = batch.body.payload() else { return false };
+        let Body::Batch(encoded) = &batch.body else { return false };
 
         // These cheap checks avoid decoding the batch.
         if batch.epoch != message.epoch || *op >= first.plus(MAX_BATCH_ITEMS) {
@@ -266,16 +264,15 @@ impl SendWindow {
 
 /// Returns the id by which a resend of a heavy message is recognized, and its lane.
 fn classify(message: &Message) -> (MessageId, Lane) {
-    let payload = message.body.payload();
-    if let Payload::Batch(batch) = payload
+    if let Body::Batch(batch) = &message.body
         && let Some((header, _)) = batch.decode()
     {
         return (MessageId::Batch(header.first), Lane::Batches);
     }
 
-    let lane = match payload {
-        Payload::Batch(_) | Payload::BatchAck(_) | Payload::RegisterBundle(_) => Lane::Batches,
-        Payload::Register(_) if message.body.bytes() <= MAX_REGISTER_BATCH_BYTES => Lane::Batches,
+    let lane = match message.body {
+        Body::Batch(_) | Body::BatchAck(_) | Body::RegisterBundle(_) => Lane::Batches,
+        Body::Register(_) if message.body.bytes() <= MAX_REGISTER_BATCH_BYTES => Lane::Batches,
         _ => Lane::Bulk,
     };
 
@@ -288,7 +285,7 @@ fn classify(message: &Message) -> (MessageId, Lane) {
 mod tests {
     use super::*;
     use crate::core::{
-        compat::MessageTag,
+        message::MessageTag,
         message::{
             Body,
             batch::{BatchHeader, BatchItem},

@@ -1,8 +1,7 @@
 //! The handshake of a peer link, and the negotiation of its protocol version.
 //!
-//! The dialer greets with its newest version. A node that does not speak it refuses with the newest version that it has
-//! in common, and the dialer connects again with that one. Every release speaks [`PROTOCOL`] 16, which is also the version
-//! of bootstrap requests. [`NEWEST`] lists the versions.
+//! The dialer greets with its newest version. A node of the previous release refuses that with its own version, and the
+//! dialer connects again with that one.
 //!
 //! The *greeting* is the dialer's first frame, and the *acceptor* is the node that replies. A process's *lineage*
 //! lists the starts that led to it, and its *profile* has the options on which ring decisions depend.
@@ -12,7 +11,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    core::{canonical, compat::NEWEST_PROTOCOL as NEWEST, ring::Ring},
+    core::{
+        canonical,
+        ring::{ClusterId, Ring},
+    },
     server::{
         config::ring_settings::RingSettings,
         platform::protocol_cap,
@@ -21,61 +23,45 @@ use crate::{
             status::{Profile, Status},
         },
     },
-    wire::{self, Greeting, Hello, Join, PROTOCOL, Purpose, Refusal},
+    wire::{self, Greeting, Hello, Join, NEWEST_PROTOCOL, OLDEST_PROTOCOL, Purpose, Refusal},
 };
-
-/// The version that added lineages and status frames.
-const WITH_STATUS: u16 = 17;
-/// The version that added address changes, vitals and the settings of a joiner.
-pub const WITH_MOVES: u16 = 18;
-/// The version that added conditional writes and batches.
-pub const WITH_CONDITIONAL_WRITES: u16 = 19;
-/// The version that added zones, weights and raised limits.
-pub const WITH_ZONES: u16 = 21;
 
 /// Returns the newest version that this process speaks.
 pub fn newest() -> u16 {
-    protocol_cap().unwrap_or(NEWEST)
+    protocol_cap().unwrap_or(NEWEST_PROTOCOL)
 }
 
 /// The reply to a link's handshake. The first four variants are those of [`wire::Welcome`], byte for byte.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub enum LinkReply {
-    /// Protocol 16, with the acceptor's instance.
+    /// A reply to a probe or a join request, which is invalid on a link.
     Accepted(u64),
     /// The acceptor rejects the greeting.
     Refused(Refusal),
-    /// A reply to a join request, which is invalid on a link.
+    /// Likewise.
     Member(Arc<Ring>),
-    /// Likewise a reply to a join request only.
+    /// Likewise.
     Wait,
-    /// Protocol 17. A frame with a [`Status`] follows whenever it changes.
+    /// The link is accepted. A frame with a [`Status`] follows whenever it changes.
     Linked { instance: u64, lineage: Lineage, status: Status },
-    /// Protocol 17: the dialer is a duplicate.
+    /// The dialer is a duplicate.
     Fenced,
 }
 
-/// Encodes the greeting for a link in a version from [`PROTOCOL`] to [`NEWEST`].
-pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec<u8>) {
-    let mut greeting = Greeting::new(Purpose::Link(hello));
-    greeting.protocol = version;
-    match version {
-        PROTOCOL => wire::encode(&greeting, out),
-        _ => wire::encode(&(greeting, lineage), out),
+impl LinkReply {
+    /// Like [`fallback`], for any reply.
+    pub fn fallback(&self, tried: u16) -> Option<u16> {
+        let Self::Refused(refusal) = self else { return None };
+        fallback(tried, refusal)
     }
 }
 
-/// Returns whether a node that speaks this version can be a member of a ring.
-pub fn supports(version: u16, ring: &Ring) -> bool {
-    let lacks_conditional_writes =
-        version < WITH_CONDITIONAL_WRITES && ring.has_conditional_writes();
-    // A ring is extended once it has had zones, weights, a rebalance or raised limits.
-    let lacks_zones = version < WITH_ZONES && ring.is_extended();
-    !lacks_conditional_writes && !lacks_zones
+/// Encodes the greeting for a link.
+pub fn encode_hello(version: u16, hello: Hello, lineage: &Lineage, out: &mut Vec<u8>) {
+    wire::encode(&(Greeting::new(version, Purpose::Link(hello)), lineage), out);
 }
 
-/// Encodes a join request. Before [`WITH_MOVES`] it has no settings for the member to check, and before
-/// [`WITH_ZONES`] no profile.
+/// Encodes a join request.
 pub fn encode_join(
     version: u16,
     join: Join,
@@ -83,69 +69,43 @@ pub fn encode_join(
     profile: &Profile,
     out: &mut Vec<u8>,
 ) {
-    let mut greeting = Greeting::new(Purpose::Join(join));
-    if version < WITH_MOVES {
-        // The greeting keeps its default version, `PROTOCOL`.
-        return wire::encode(&greeting, out);
-    }
-
-    greeting.protocol = version;
-    match version {
-        WITH_ZONES.. => wire::encode(&(greeting, expected, profile), out),
-        _ => wire::encode(&(greeting, expected), out),
-    }
+    wire::encode(&(Greeting::new(version, Purpose::Join(join)), expected, profile), out);
 }
 
 /// A decoded greeting.
 #[derive(Debug, PartialEq)]
-pub struct Request {
-    pub version: u16,
-    pub purpose: Purpose,
-    /// Present in the greeting of a link, from protocol 17.
-    pub lineage: Option<Lineage>,
-    /// The settings that a joiner expects.
-    pub expected: RingSettings,
-    /// The options of a joiner, from protocol 21.
-    pub profile: Option<Profile>,
+pub enum Request {
+    Link { hello: Hello, lineage: Lineage },
+    Join { join: Join, expected: RingSettings, profile: Profile },
+    Form(ClusterId),
 }
 
 /// Decodes a greeting of any supported version.
 pub fn decode_greeting(frame: &[u8]) -> Result<Request, Refusal> {
-    let version = wire::version_of(frame)?;
-    let expected = RingSettings::default();
-    if version <= PROTOCOL {
-        let purpose = wire::decode_greeting(frame)?.purpose;
-        return Ok(Request { version, purpose, lineage: None, expected, profile: None });
-    }
-    if !(WITH_STATUS..=newest()).contains(&version) {
+    let (Greeting { protocol, purpose, .. }, rest) = wire::decode_greeting(frame)?;
+    if protocol > newest() {
         return Err(Refusal::Protocol(newest()));
     }
 
-    // Later versions start with the fields of protocol 16. What follows them depends on the purpose.
     let invalid = |_| Refusal::NotOrrery;
-    let (Greeting { purpose, .. }, rest) = canonical::take(frame).map_err(invalid)?;
-    purpose.check_addresses()?;
-
-    let mut request = Request { version, purpose, lineage: None, expected, profile: None };
-    match request.purpose {
-        Purpose::Join(_) if version >= WITH_ZONES => {
+    Ok(match purpose {
+        Purpose::Link(hello) => {
+            Request::Link { hello, lineage: canonical::decode(rest).map_err(invalid)? }
+        }
+        Purpose::Join(join) => {
             let (expected, profile) = canonical::decode(rest).map_err(invalid)?;
-            request.expected = expected;
-            request.profile = Some(profile);
+            Request::Join { join, expected, profile }
         }
-        Purpose::Join(_) => request.expected = canonical::decode(rest).map_err(invalid)?,
-        Purpose::Link(_) | Purpose::Form(_) => {
-            request.lineage = Some(canonical::decode(rest).map_err(invalid)?);
-        }
-    }
-    Ok(request)
+        Purpose::Form(cluster) if rest.is_empty() => Request::Form(cluster),
+        Purpose::Form(_) => return Err(Refusal::NotOrrery),
+    })
 }
 
-/// The version to try after a greeting in version `tried` got this reply, if there is one.
-pub fn fallback(tried: u16, reply: &LinkReply) -> Option<u16> {
-    let LinkReply::Refused(Refusal::Protocol(offered)) = reply else { return None };
+/// The version to try after a greeting in version `tried` got this refusal, if there is one.
+pub fn fallback(tried: u16, refusal: &Refusal) -> Option<u16> {
+    let Refusal::Protocol(offered) = refusal else { return None };
     // Only a strictly older version is tried, so the negotiation ends.
-    if (PROTOCOL..tried).contains(offered) { Some(*offered) } else { None }
+    if (OLDEST_PROTOCOL..tried).contains(offered) { Some(*offered) } else { None }
 }
 
 #[cfg(test)]
@@ -153,8 +113,8 @@ mod tests {
     use super::*;
     use crate::{
         core::types::NodeId,
-        server::shared::status::{Condition, Pressure, Vitals},
-        wire::{MAX_ADDRESS, MAX_GREETING, Welcome},
+        server::shared::status::{Condition, Pressure},
+        wire::{MAX_ADDRESS, MAX_GREETING},
     };
 
     fn hello(address: &str) -> Hello {
@@ -177,13 +137,12 @@ mod tests {
     }
 
     #[test]
-    fn protocol_17_keeps_its_bytes() {
+    fn link_handshake_keeps_its_bytes() {
         let lineage = Lineage::sample();
-        let frame = greeting(17, "a:1", &lineage);
-        assert_eq!(frame, b"ORRY\x11\x00\x09\x01\x02\x07\x03a:1\x03a:1\x01\x02\x03\x01\x04");
-        let decoded = decode_greeting(&frame).unwrap();
-        assert_eq!(decoded.purpose, Purpose::Link(hello("a:1")));
-        assert_eq!((decoded.version, decoded.lineage), (17, Some(lineage.clone())));
+        let frame = greeting(23, "a:1", &lineage);
+        assert_eq!(frame, b"ORRY\x17\x00\x09\x01\x02\x07\x03a:1\x03a:1\x01\x02\x03\x01\x04");
+        let expected = Request::Link { hello: hello("a:1"), lineage: lineage.clone() };
+        assert_eq!(decode_greeting(&frame), Ok(expected));
 
         let status = Status { condition: Condition::ClockSkew, memory: Pressure::Full };
         let linked = LinkReply::Linked { instance: 7, lineage, status };
@@ -199,76 +158,47 @@ mod tests {
     }
 
     #[test]
-    fn join_request_decodes_in_every_version() {
-        for version in PROTOCOL..=NEWEST {
-            let join =
-                Join { cluster: None, address: "a:1".into(), client: "b:1".into(), instance: 7 };
-            let mut frame = Vec::new();
-            encode_join(version, join, RingSettings::default(), &Profile::default(), &mut frame);
-
-            let request = decode_greeting(&frame[4..]).unwrap();
-            assert_eq!(request.profile.is_some(), version >= 21, "protocol {version}");
-        }
-    }
-
-    #[test]
-    fn protocol_18_keeps_its_bytes() {
-        let address = "a:1".into();
-        let client = "b:1".into();
-        let join = Join { cluster: None, address, client, instance: 7 };
+    fn join_request_keeps_its_bytes() {
+        let join = Join { cluster: None, address: "a:1".into(), client: "b:1".into(), instance: 7 };
         let expected = RingSettings { replication: Some(3), max_key: None, max_value: Some(9) };
+        let profile = Profile::default();
         let mut frame = Vec::new();
-        encode_join(WITH_MOVES, join, expected, &Profile::default(), &mut frame);
-        assert_eq!(&frame[4..], b"ORRY\x12\x01\x00\x03a:1\x03b:1\x07\x01\x03\x00\x01\x09");
-        assert_eq!(decode_greeting(&frame[4..]).unwrap().expected, expected);
+        encode_join(23, join.clone(), expected, &profile, &mut frame);
 
-        let vitals = Vitals {
-            largest_record: None,
-            epoch: 1,
-            commands_per_second: 2,
-            records: 3,
-            dataset_bytes: 4,
-            max_memory: 5,
-            records_behind: 6,
-            peers_to_compare: 7,
-            hints: 8,
-            slots_to_pull: 9,
-            slots_to_hand_over: 10,
-        };
-        assert_eq!(bytes(&(Status::LOADING, vitals)), [1, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+        assert_eq!(
+            &frame[4..],
+            b"ORRY\x17\x01\x00\x03a:1\x03b:1\x07\x01\x03\x00\x01\x09\0\0\0\0\0"
+        );
+        assert_eq!(decode_greeting(&frame[4..]), Ok(Request::Join { join, expected, profile }));
     }
 
     #[test]
-    fn dialer_falls_back_to_16_when_a_released_node_refuses() {
-        // `wire::decode_greeting` and `Welcome` are what the previous release runs.
-        let refusal = wire::decode_greeting(&greeting(NEWEST, "a:1", &Lineage::first()));
-        let reply = wire::decode(&bytes(&Welcome::Refused(refusal.unwrap_err()))).unwrap();
-        assert_eq!(fallback(NEWEST, &reply), Some(16));
-        assert_eq!(fallback(16, &reply), None, "each retry is at an older version");
-
-        let frame = greeting(16, "a:1", &Lineage::first());
-        assert_eq!(wire::decode_greeting(&frame).unwrap().purpose, Purpose::Link(hello("a:1")));
-        let Request { purpose, lineage, .. } = decode_greeting(&frame).unwrap();
-        assert_eq!((purpose, lineage), (Purpose::Link(hello("a:1")), None));
-        assert_eq!(bytes(&LinkReply::Accepted(7)), bytes(&Welcome::Accepted(7)));
+    fn dialer_falls_back_only_to_the_previous_release() {
+        assert_eq!(fallback(24, &Refusal::Protocol(23)), Some(23));
+        assert_eq!(fallback(23, &Refusal::Protocol(23)), None, "each retry is at an older version");
+        assert_eq!(fallback(24, &Refusal::Protocol(22)), None);
+        assert!(Refusal::Protocol(22).to_string().contains("to 0.3.0 first"));
     }
 
     #[test]
-    fn acceptor_offers_the_nearest_version_that_it_speaks() {
-        for (requested, offered) in [(15, 16), (25, 24), (u16::MAX, 24)] {
-            let frame = greeting(requested, "a:1", &Lineage::first());
-            assert_eq!(decode_greeting(&frame), Err(Refusal::Protocol(offered)));
+    fn acceptor_offers_its_version_to_a_later_release_and_a_remedy_to_an_earlier_one() {
+        let refusal = |version| decode_greeting(&greeting(version, "a:1", &Lineage::first()));
+        for version in [25, u16::MAX] {
+            assert_eq!(refusal(version), Err(Refusal::Protocol(24)));
         }
-        assert_eq!(fallback(NEWEST, &LinkReply::Refused(Refusal::Protocol(15))), None);
+        for version in [16, 22] {
+            let Err(Refusal::Address(text)) = refusal(version) else { panic!("{version}") };
+            assert!(text.contains("to 0.3.0 first"), "{text}");
+        }
     }
 
     #[test]
-    fn longest_greeting_fits_the_limit_of_a_released_node() {
+    fn longest_greeting_fits_the_limit() {
         let lineage = (0..100).fold(Lineage::first(), |lineage, _| lineage.next());
         let address = format!("{}:1", "a".repeat(MAX_ADDRESS - 2));
-        assert!(greeting(NEWEST, &address, &lineage).len() + 64 < MAX_GREETING);
+        assert!(greeting(NEWEST_PROTOCOL, &address, &lineage).len() + 64 < MAX_GREETING);
 
-        let too_long = greeting(NEWEST, &format!("a{address}"), &lineage);
+        let too_long = greeting(NEWEST_PROTOCOL, &format!("a{address}"), &lineage);
         assert!(matches!(decode_greeting(&too_long), Err(Refusal::Address(_))));
     }
 }

@@ -16,7 +16,7 @@ use std::{
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{handshake, zones};
+use super::zones;
 use crate::{
     core::{
         ring::{Change, ChangeError, ClusterId, Joiner, MemberState, Placement, Ring},
@@ -78,14 +78,12 @@ struct JoinRequest<'a> {
     change: Change,
     joiner: Joiner,
     profile: &'a Profile,
-    /// The joiner's peer protocol.
-    version: u16,
 }
 
 impl<'a> JoinRequest<'a> {
-    fn begin(server: &'a Server, joiner: Joiner, profile: &'a Profile, version: u16) -> Self {
+    fn begin(server: &'a Server, joiner: Joiner, profile: &'a Profile) -> Self {
         server.pending_joins.begin(joiner.instance, &joiner.address);
-        Self { server, change: Change::Join(joiner.clone()), joiner, profile, version }
+        Self { server, change: Change::Join(joiner.clone()), joiner, profile }
     }
 }
 
@@ -96,12 +94,11 @@ impl Drop for JoinRequest<'_> {
     }
 }
 
-/// Handles a join request, and returns the reply. `version` is the joiner's peer protocol, and `expected` holds the
+/// Handles a join request, and returns the reply. `expected` holds the
 /// settings that it expects the cluster to have.
 pub async fn handle_request(
     server: &Server,
     Candidate { join, profile }: &Candidate,
-    version: u16,
     expected: RingSettings,
 ) -> Welcome {
     let ring = server.node.ring();
@@ -116,7 +113,7 @@ pub async fn handle_request(
         return Welcome::Refused(refusal);
     }
 
-    let request = JoinRequest::begin(server, joiner, profile, version);
+    let request = JoinRequest::begin(server, joiner, profile);
     if let Err(refusal) = check_allowed(server, &ring, &request) {
         return Welcome::Refused(refusal);
     }
@@ -238,10 +235,6 @@ fn live_member_among(
 
 /// Checks that the ring allows the join, and that no operator has cancelled it.
 fn check_allowed(server: &Server, ring: &Ring, request: &JoinRequest<'_>) -> Result<(), Refusal> {
-    if !handshake::supports(request.version, ring) {
-        return Err(Refusal::Protocol(handshake::newest()));
-    }
-
     match ring.allows(&request.change) {
         Err(ChangeError::GivenUp) => Err(Refusal::GivenUp),
         Err(error) => Err(Refusal::Full(error.to_string())),

@@ -116,20 +116,14 @@ pub async fn request_join(
     let mut reply =
         exchange(&auth, candidate, handshake::newest(), process.expected, member).await?;
 
-    // A member of an earlier release refuses with the newest version that it speaks.
-    if let Welcome::Refused(Refusal::Protocol(offered)) = reply
-        && offered < handshake::newest()
+    if let Welcome::Refused(refusal) = &reply
+        && let Some(offered) = handshake::fallback(handshake::newest(), refusal)
     {
         reply = exchange(&auth, candidate, offered, process.expected, member).await?;
     }
 
     match reply {
-        Welcome::Member(ring) => {
-            if let Some(mismatch) = process.expected.mismatch(&ring) {
-                warn!(mismatch, "joined with the cluster's settings");
-            }
-            Ok(Some(ring))
-        }
+        Welcome::Member(ring) => Ok(Some(ring)),
         Welcome::Accepted(_) | Welcome::Wait => Ok(None),
         Welcome::Refused(refusal) => Err(rejection(&candidate.join, member, &refusal)),
     }

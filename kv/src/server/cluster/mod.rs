@@ -11,6 +11,7 @@ pub(super) mod handshake;
 pub(super) mod join;
 pub(super) mod joiner;
 pub(super) mod membership_log;
+pub(super) mod migration;
 pub(super) mod relocation;
 pub(super) mod transport;
 pub(super) mod zones;

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use super::{dialer::introduce, handshake::WITH_MOVES};
+use super::dialer::introduce;
 use crate::{
     core::{ring::Ring, types::NodeId},
     server::{config::settings::Start, platform::JoinSet, state::Server},
@@ -57,7 +57,7 @@ pub async fn run(server: Arc<Server>) {
         ticks_waited = if moved.is_empty() { 0 } else { ticks_waited + 1 };
         let members_before_us = linked.range(..me).count();
         let is_our_turn = ticks_waited > members_before_us;
-        if is_our_turn && can_decide(&server, &ring, &linked) {
+        if is_our_turn && ring.is_majority(&linked.keys().copied().collect()) {
             server.node.set_addresses(moved);
         }
     }
@@ -104,12 +104,4 @@ fn linked_members(server: &Server, ring: &Ring) -> BTreeMap<NodeId, String> {
         }
     }
     linked
-}
-
-/// Returns whether a majority would accept new addresses. An earlier release ignores such a proposal, which would then
-/// block all other changes.
-fn can_decide(server: &Server, ring: &Ring, linked: &BTreeMap<NodeId, String>) -> bool {
-    let accepts =
-        |id: &NodeId| *id == server.node.id() || server.links.version(*id) >= Some(WITH_MOVES);
-    ring.is_majority(&linked.keys().copied().filter(accepts).collect())
 }

@@ -1,5 +1,5 @@
 //! The incoming side of peer links. Each pair of nodes has one connection each way: a node receives a peer's messages on
-//! the connection that the peer dialed, and sends only [feedback] back on it.
+//! the connection that the peer dialed, and sends only [feedback](super::feedback) back on it.
 //!
 //! A *lineage* lists the starts that led to a process. It exposes a *duplicate*, which runs on a copy of
 //! another's data directory. A *heavy* message is a large one, which its sender expects to have acknowledged.
@@ -18,14 +18,15 @@ use tracing::{debug, info, warn};
 pub use super::dialer::{greet, manage};
 use super::{
     dialer::probe_clock,
-    feedback,
+    feedback::Feedback,
     flow_control::{ACK_DELAY, is_ack_due},
-    handshake::{self, LinkReply, Request, WITH_MOVES},
+    handshake::{self, LinkReply, Request},
     join::{self, Candidate},
 };
 use crate::{
     core::{
-        compat::{MAX_BUNDLE_MESSAGES, Payload, WITH_FLOW_CONTROL},
+        message::Body,
+        message::bundle::MAX_BUNDLE_MESSAGES,
         message::{
             KeyAnswer, KeyRequest, Message, ShardBody, TopologyBody, batch::MAX_BATCH_ITEMS,
         },
@@ -36,13 +37,13 @@ use crate::{
         config::ring_settings::RingSettings,
         net::{
             accept::{AcceptedPeer, Acceptor, accept_peer},
-            framing::{self, HANDSHAKE_TIMEOUT, read_frame, write_frame},
+            framing::{HANDSHAKE_TIMEOUT, read_frame, write_frame},
         },
         platform::{TcpListener, watch},
         shared::{peers::lineage::Lineage, status::Status},
         state::Server,
     },
-    wire::{self, Hello, Purpose, Refusal, Welcome},
+    wire::{self, Hello, Refusal, Welcome},
 };
 
 /// The error that a node logs when it fences a process.
@@ -130,14 +131,6 @@ fn exchange_rings(server: &Server, hello: &Hello) {
     node.run_and_flush(&mut batch);
 }
 
-/// The handshake of a process that requests a link.
-struct LinkRequest {
-    hello: Hello,
-    version: u16,
-    /// `None` if the peer speaks protocol 16, which has neither lineages nor status reports.
-    lineage: Option<Lineage>,
-}
-
 /// Serves an incoming connection: the handshake, then the peer's messages. Releases `permit` once the peer is
 /// identified.
 async fn receive(
@@ -149,15 +142,12 @@ async fn receive(
     let AcceptedPeer { stream: mut io, request, input: buffer } = peer;
 
     // Only a link keeps its connection after the reply.
-    let link = match handshake::decode_greeting(&request) {
-        Ok(Request { purpose: Purpose::Link(hello), version, lineage, .. }) => {
-            LinkRequest { hello, version, lineage }
+    let (hello, lineage) = match handshake::decode_greeting(&request) {
+        Ok(Request::Link { hello, lineage }) => (hello, lineage),
+        Ok(Request::Join { join, expected, profile }) => {
+            return answer_join(server, io, &Candidate { join, profile }, expected, joins).await;
         }
-        Ok(Request { purpose: Purpose::Join(join), version, expected, profile, .. }) => {
-            let candidate = Candidate { join, profile: profile.unwrap_or_default() };
-            return answer_join(server, io, &candidate, version, expected, joins).await;
-        }
-        Ok(Request { purpose: Purpose::Form(cluster), .. }) => {
+        Ok(Request::Form(cluster)) => {
             let reply = match server.links.check_cluster(cluster) {
                 Ok(()) => Welcome::Accepted(server.links.instance()),
                 Err(refusal) => Welcome::Refused(refusal),
@@ -170,16 +160,12 @@ async fn receive(
         }
     };
 
-    let hello = &link.hello;
-    if link.version >= WITH_MOVES
-        && let Some(lineage) = &link.lineage
-        && server.links.is_move(&server.node.ring(), hello)
-    {
-        return answer_move(server, io, hello, lineage).await;
+    if server.links.is_move(&server.node.ring(), &hello) {
+        return answer_move(server, io, &hello, &lineage).await;
     }
 
     let mut status = server.serving.subscribe();
-    let reply = reply_to(server, &link, &mut status);
+    let reply = reply_to(server, &hello, &lineage, &mut status);
     // The peer's instance id must be on disk before the reply lets the peer use the link.
     server.save_instances().await;
     write_frame(&mut io, &reply).await?;
@@ -194,7 +180,7 @@ async fn receive(
 
     drop(permit);
     debug!(peer = %hello.from, "accepted peer connection");
-    receive_messages(server, &link, status, io, buffer).await
+    receive_messages(server, &hello, &lineage, status, io, buffer).await
 }
 
 /// Answers a join request.
@@ -202,7 +188,6 @@ async fn answer_join(
     server: &Server,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     candidate: &Candidate,
-    version: u16,
     expected: RingSettings,
     joins: &Semaphore,
 ) -> Result<()> {
@@ -215,7 +200,7 @@ async fn answer_join(
     // If the joiner disconnects, its request is dropped. Dropping its last one withdraws the proposal.
     let reply = tokio::select! {
         biased;
-        reply = join::handle_request(server, candidate, version, expected) => reply,
+        reply = join::handle_request(server, candidate, expected) => reply,
         () = wait_for_close(&mut io) => return Ok(()),
     };
 
@@ -244,12 +229,12 @@ async fn answer_move(
 /// Decides whether a process may send messages as a peer.
 fn reply_to(
     server: &Server,
-    link: &LinkRequest,
+    hello: &Hello,
+    theirs: &Lineage,
     status: &mut watch::Receiver<Status>,
 ) -> LinkReply {
     let links = &server.links;
     let instance = server.links.instance();
-    let hello = &link.hello;
 
     let ring = server.node.ring();
     if let Err(refusal) = links.check_hello(&ring, server.node.ports().directory(), hello) {
@@ -258,12 +243,6 @@ fn reply_to(
         }
         return LinkReply::Refused(refusal);
     }
-    if !handshake::supports(link.version, &server.node.ring()) {
-        return LinkReply::Refused(Refusal::Protocol(handshake::newest()));
-    }
-
-    // Without a lineage, a duplicate cannot be detected.
-    let Some(theirs) = &link.lineage else { return LinkReply::Accepted(instance) };
     if links.claim(hello, theirs).is_err() {
         return LinkReply::Fenced;
     }
@@ -276,14 +255,12 @@ fn reply_to(
 /// Runs a peer's messages until its connection ends, and reports changes of this node's status to it.
 async fn receive_messages(
     server: &Server,
-    link: &LinkRequest,
+    hello: &Hello,
+    lineage: &Lineage,
     mut status: watch::Receiver<Status>,
     mut io: impl AsyncRead + AsyncWrite + Unpin,
     mut buffer: BytesMut,
 ) -> Result<()> {
-    let hello = &link.hello;
-    let version = link.version;
-    let lineage = link.lineage.as_ref();
     let mut inbox = Inbox {
         messages: 0,
         has_heavy: false,
@@ -291,36 +268,31 @@ async fn receive_messages(
         outbox: Outbox::default(),
     };
 
-    if version >= handshake::WITH_ZONES {
-        report(&mut io, &feedback::encode_profile(&server.process.profile)).await?;
-    }
+    report(&mut io, &Feedback::Profile(server.process.profile.clone())).await?;
 
     let mut has_probed_clock = false;
     let mut knows_client_address = false;
     let mut vitals = server.vitals.subscribe();
-    let mut is_status_due = version >= WITH_MOVES;
+    let mut is_status_due = true;
     let mut receipts = Receipts::default();
     loop {
         if is_status_due {
             is_status_due = false;
             let gc_grace = server.settings.node.gc_grace;
-            let frame = feedback::encode_status(
-                version,
-                *status.borrow_and_update(),
-                *vitals.borrow_and_update(),
-                gc_grace,
-            );
-            report(&mut io, &frame).await?;
+            let status = *status.borrow_and_update();
+            let vitals = *vitals.borrow_and_update();
+            let largest_record = vitals.largest_record;
+            report(&mut io, &Feedback::Status { status, vitals, gc_grace, largest_record }).await?;
         }
 
         // Feedback comes first, so that a busy link cannot starve it.
         let frame = tokio::select! {
             biased;
-            Ok(()) = status.changed(), if lineage.is_some() => {
+            Ok(()) = status.changed() => {
                 is_status_due = true;
                 continue;
             }
-            Ok(()) = vitals.changed(), if version >= WITH_MOVES => {
+            Ok(()) = vitals.changed() => {
                 is_status_due = true;
                 continue;
             }
@@ -332,7 +304,7 @@ async fn receive_messages(
         };
         let Some(frame) = frame else { return Ok(()) };
 
-        let is_current = lineage.is_none_or(|theirs| server.links.is_current(hello.from, theirs));
+        let is_current = server.links.is_current(hello.from, lineage);
         ensure!(is_current, "another process now runs as {}", hello.from);
         if !knows_client_address {
             knows_client_address = server.links.learn_client(&server.node.ring(), hello, lineage);
@@ -350,16 +322,14 @@ async fn receive_messages(
         inbox.run(server);
 
         server.charge_memory(bytes);
-        if version >= WITH_FLOW_CONTROL {
-            let has_heavy = std::mem::take(&mut inbox.has_heavy);
-            receipts.add(bytes, has_heavy, &mut io).await?;
-        }
+        let has_heavy = std::mem::take(&mut inbox.has_heavy);
+        receipts.add(bytes, has_heavy, &mut io).await?;
     }
 }
 
 /// Sends a frame of feedback.
-async fn report(io: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> Result<()> {
-    let sent = timeout(HANDSHAKE_TIMEOUT, framing::send(io, frame)).await;
+async fn report(io: &mut (impl AsyncWrite + Unpin), feedback: &Feedback) -> Result<()> {
+    let sent = timeout(HANDSHAKE_TIMEOUT, write_frame(io, feedback)).await;
     Ok(sent.context("status write timed out")??)
 }
 
@@ -409,7 +379,7 @@ impl Receipts {
         if self.is_awaited {
             self.is_awaited = false;
             self.acknowledged = self.received;
-            report(io, &feedback::encode_acknowledgement(self.received)).await?;
+            report(io, &Feedback::Acknowledged(self.received)).await?;
         }
         Ok(())
     }
@@ -453,17 +423,17 @@ impl Inbox {
 
             // Each item of a batch or a bundle may request a value. The size bounds their number without decoding them.
             let max_items = bytes / MIN_ITEM_BYTES;
-            match message.body.payload() {
-                Payload::Batch(_) => self.messages += max_items.min(MAX_BATCH_ITEMS),
-                Payload::RegisterBundle(_) => self.messages += max_items.min(MAX_BUNDLE_MESSAGES),
-                Payload::KeyRequest(KeyRequest::Write { .. })
-                | Payload::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { .. })) => {
+            match &message.body {
+                Body::Batch(_) => self.messages += max_items.min(MAX_BATCH_ITEMS),
+                Body::RegisterBundle(_) => self.messages += max_items.min(MAX_BUNDLE_MESSAGES),
+                Body::KeyRequest(KeyRequest::Write { .. })
+                | Body::Shard(ShardBody::KeyAnswer(KeyAnswer::Found { .. })) => {
                     server.largest_value.observe(bytes);
                 }
                 _ => {}
             }
 
-            if let Payload::Script(content) = message.body.payload()
+            if let Body::Script(content) = &message.body
                 && let Some(script_message) = content.decode()
             {
                 server.scripts.on_message(&server.node, from, script_message);

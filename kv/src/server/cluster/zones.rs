@@ -1,9 +1,8 @@
 //! How the zone and weight in a process's options reach the ring: when it forms a cluster, and when it joins one. A restart
 //! never changes them, because that would move data.
 //!
-//! A *placement* is a zone and a weight, and a *profile* holds the options that a process reports. A ring is
-//! *extended* once it has had zones, weights, a rebalance or raised limits. A joiner's *predecessor* is the
-//! member that it replaces. An *overflow* is a forecast that a change would exceed a node's memory limit.
+//! A *placement* is a zone and a weight, and a *profile* holds the options that a process reports. A joiner's
+//! *predecessor* is the member that it replaces. An *overflow* is a forecast that a change would exceed a node's memory limit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,20 +31,20 @@ use crate::{
 /// The time between two ticks of the initial assignment.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The members whose options are unknown, and which may not support zones, weights and raised limits.
+/// The members whose options are unknown.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "these members are down, or run an earlier release: {}; every member must be connected and run this one",
+    "these members are down: {}; every member must be connected",
     .0.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ")
 )]
-pub struct NotUpgraded(Vec<NodeId>);
+pub struct Disconnected(Vec<NodeId>);
 
 /// Returns the options of every member.
 ///
 /// # Errors
 ///
 /// Some have not reported theirs.
-pub fn profiles(server: &Server, ring: &Ring) -> Result<BTreeMap<NodeId, Profile>, NotUpgraded> {
+pub fn profiles(server: &Server, ring: &Ring) -> Result<BTreeMap<NodeId, Profile>, Disconnected> {
     let mut known = BTreeMap::new();
     let mut missing = Vec::new();
     for id in ring.states().keys() {
@@ -56,7 +55,7 @@ pub fn profiles(server: &Server, ring: &Ring) -> Result<BTreeMap<NodeId, Profile
         }
     }
 
-    if missing.is_empty() { Ok(known) } else { Err(NotUpgraded(missing)) }
+    if missing.is_empty() { Ok(known) } else { Err(Disconnected(missing)) }
 }
 
 /// Returns the placement that each member's options ask for.
@@ -67,7 +66,7 @@ pub fn profiles(server: &Server, ring: &Ring) -> Result<BTreeMap<NodeId, Profile
 pub fn configured(
     server: &Server,
     ring: &Ring,
-) -> Result<BTreeMap<NodeId, Placement>, NotUpgraded> {
+) -> Result<BTreeMap<NodeId, Placement>, Disconnected> {
     let mut placements = BTreeMap::new();
     for (id, profile) in profiles(server, ring)? {
         let current = ring.placement_of(id);
@@ -78,24 +77,27 @@ pub fn configured(
 
 /// Returns whether this node is about to give a new cluster its zones and weights.
 pub fn is_assignment_due(server: &Server, ring: &Ring) -> bool {
-    server.awaits_placement.load(Acquire) && !ring.is_extended() && profiles(server, ring).is_ok()
+    server.awaits_placement.load(Acquire)
+        && !ring.has_placements()
+        && profiles(server, ring).is_ok()
 }
 
 /// Gives a new cluster its zones and weights, once all members are connected. Its first ring cannot have them, because each
 /// member computes that ring alone, and knows only its own options.
 pub async fn assign_initial(server: Arc<Server>) {
     let mut ticks_waited = 0;
+    let mut has_seen_rebalance = false;
     while server.awaits_placement.load(Acquire) {
         tokio::time::sleep(POLL_INTERVAL).await;
         fires!(POLL_INTERVAL);
 
-        // Wait for a rebalance in progress. After any rebalance the ring is extended, and the cluster is no
-        // longer new.
+        // Wait for a rebalance in progress. One that is cancelled must not begin again.
         let ring = server.node.ring();
         if ring.is_rebalancing() {
+            has_seen_rebalance = true;
             continue;
         }
-        if ring.is_extended() {
+        if has_seen_rebalance || ring.has_placements() {
             break;
         }
         let Ok(placements) = configured(&server, &ring) else { continue };
@@ -157,7 +159,7 @@ fn propose_initial(
 ///
 /// # Errors
 ///
-/// The process lacks a zone, or memory; or the members do not support its weight. `Refusal::Full` stands for any final
+/// The process lacks a zone, or memory. `Refusal::Full` stands for any final
 /// refusal here, and `Refusal::Unreachable` for one that the joiner retries.
 pub fn admit(
     server: &Server,
@@ -168,7 +170,7 @@ pub fn admit(
     let mut placement = ring.placement_from(joiner, &profile.placement_options());
 
     let needed = min_client_memory(ring.limits());
-    if ring.is_extended() && profile.max_client_memory < needed {
+    if profile.max_client_memory < needed {
         return Err(Refusal::Full(format!(
             "--max-client-memory {} is too small for the cluster's --max-value {}; at least {needed} is required",
             profile.max_client_memory,
@@ -178,35 +180,16 @@ pub fn admit(
 
     if ring.has_zones() {
         check_zone(ring, &placement, profile).map_err(Refusal::Full)?;
-    } else if !ring.is_extended() && placement.weight != Default::default() {
-        // This would be the ring's first weight, which earlier releases reject.
-        let predecessor = ring.predecessor_of(joiner);
-        if predecessor.is_some() && server.awaits_placement.load(Acquire) {
-            // The initial assignment waits for this replacement, and then applies the options of all members.
-            placement.weight = Default::default();
-        } else {
-            check_weight_support(server, ring, predecessor)?;
-        }
+    } else if !ring.has_placements()
+        && server.awaits_placement.load(Acquire)
+        && ring.predecessor_of(joiner).is_some()
+    {
+        // The initial assignment waits for this replacement, and then applies the options of all members.
+        placement.weight = Default::default();
     }
 
     check_memory(server, ring, joiner, &placement, profile).map_err(Refusal::Full)?;
     Ok(placement)
-}
-
-/// Checks that every member supports weights, except the one that the joiner replaces.
-fn check_weight_support(
-    server: &Server,
-    ring: &Ring,
-    predecessor: Option<NodeId>,
-) -> Result<(), Refusal> {
-    let Err(NotUpgraded(mut missing)) = profiles(server, ring) else { return Ok(()) };
-    missing.retain(|id| Some(*id) != predecessor);
-    if missing.is_empty() {
-        return Ok(());
-    }
-
-    // A member may only be reconnecting, so the joiner retries.
-    Err(Refusal::Unreachable(format!("cannot apply --weight: {}", NotUpgraded(missing))))
 }
 
 /// Returns the zones that have members.
@@ -358,7 +341,7 @@ pub fn warn_about_ignored_options(server: &Server) {
     }
 
     let needed = min_client_memory(ring.limits());
-    if ring.is_extended() && profile.max_client_memory < needed {
+    if profile.max_client_memory < needed {
         warn!(
             needed,
             "--max-client-memory is too small for the cluster's --max-value; large commands will fail"

@@ -15,7 +15,7 @@ pub fn min_client_memory(limits: Limits) -> u64 {
     8 * (largest_value + overhead)
 }
 
-/// The values that a joining node was given. `None` accepts any. Part of peer protocol 18.
+/// The values that a joining node was given. `None` accepts any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingSettings {
     pub replication: Option<usize>,
@@ -37,7 +37,7 @@ impl RingSettings {
     /// Describes the first value that differs from the ring's. A lower limit does not, if the ring may have raised it.
     pub fn mismatch(&self, ring: &Ring) -> Option<String> {
         let limits = ring.limits();
-        let may_be_raised = ring.is_extended();
+        let may_be_raised = ring.may_have_raised_limits();
         flag_mismatch("--replication", self.replication, ring.replication(), false)
             .or_else(|| flag_mismatch("--max-key", self.max_key, limits.key, may_be_raised))
             .or_else(|| flag_mismatch("--max-value", self.max_value, limits.value, may_be_raised))

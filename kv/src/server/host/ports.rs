@@ -33,7 +33,6 @@ use crate::{
         shared::{
             journal::ReleasePolicy,
             membership::{Membership, MembershipSender},
-            peers::links::Links,
         },
     },
 };
@@ -90,7 +89,6 @@ pub struct ServerPorts {
     clock_offset_ms: i64,
     /// Replaces the system's wall clock, if set.
     clock: Option<WallClock>,
-    links: Option<Arc<Links>>,
     pauses: OrderedMutex<Pauses>,
     /// The count of each `Counter`, indexed by its discriminant.
     counters: [Statistic; Counter::VARIANTS.len()],
@@ -125,7 +123,6 @@ impl ServerPorts {
             journal,
             clock_offset_ms,
             clock: None,
-            links: None,
             pauses: OrderedMutex::default(),
             counters: std::array::from_fn(|_| Statistic::new(0)),
             events: std::array::from_fn(|_| Statistic::new(0)),
@@ -135,11 +132,6 @@ impl ServerPorts {
     /// Reads the wall clock from a substitute, if there is one.
     pub fn with_clock(self, clock: Option<WallClock>) -> Self {
         Self { clock, ..self }
-    }
-
-    /// Reads the peers' protocol versions from these links. Without them, every link counts as down.
-    pub fn with_links(self, links: Arc<Links>) -> Self {
-        Self { links: Some(links), ..self }
     }
 
     /// Returns the table of peers.
@@ -204,10 +196,6 @@ impl Ports for ServerPorts {
 
     fn has_journal(&self) -> bool {
         self.journal.commit().is_some()
-    }
-
-    fn peer_protocol(&self, peer: NodeId) -> Option<u16> {
-        self.links.as_ref()?.version(peer)
     }
 
     /// Without a journal, acknowledged writes are only in memory. Peers then reject the process if it restarts.

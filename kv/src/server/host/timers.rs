@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     core::time::Micros,
-    node::{Alarm, Node, Ports, Timer},
+    node::{Alarm, Node, Ports},
     server::shared::timer_queue::TimerQueue,
 };
 
@@ -32,7 +32,7 @@ impl Timers {
             // Only the timers that are due now: while shards work off a backlog, another one always becomes due.
             let now = Instant::now();
             while let Some(alarm) = self.queue.pop_due(now) {
-                if alarm.timer() == Timer::Batches {
+                if alarm == Alarm::Batches {
                     // The other sessions that are ready add their requests first.
                     tokio::task::yield_now().await;
                 }

@@ -23,7 +23,7 @@ use crate::{
     journal::{
         directory,
         disk::{Disk, DiskFile},
-        format::{BATCH_HEAD, ParsedHead, read_batch_head, read_segment_head},
+        format::{BATCH_HEAD, read_batch_head},
     },
     simnet,
 };
@@ -65,8 +65,6 @@ pub struct FsyncedBatch {
     pub machine: IpAddr,
     /// The batch's header and entries.
     pub bytes: Vec<u8>,
-    /// The format version in the header of its segment, unless that is corrupt.
-    pub format: Option<u32>,
 }
 
 /// Removes and returns the batches that this thread's nodes have fsynced, in order.
@@ -208,15 +206,7 @@ pub struct OpenFile {
     file: Arc<File>,
 }
 
-impl OpenFile {
-    /// Returns the format version in the file's segment header, or `None` if that is unreadable.
-    fn format(&self) -> Option<u32> {
-        let mut sector = [0; SECTOR as usize];
-        self.file.read_at(0, &mut sector).ok()?;
-        let ParsedHead::Segment(head) = read_segment_head(&sector) else { return None };
-        Some(head.version)
-    }
-}
+impl OpenFile {}
 
 impl DiskFile for OpenFile {
     fn length(&self) -> io::Result<u64> {
@@ -259,7 +249,7 @@ impl DiskFile for OpenFile {
         UNSYNCED.with_borrow_mut(|unsynced| {
             for write in unsynced.extract_if(.., |write| write.inode == self.inode) {
                 let Some(bytes) = write.batch else { continue };
-                let batch = FsyncedBatch { at, machine, bytes, format: self.format() };
+                let batch = FsyncedBatch { at, machine, bytes };
                 FSYNCED.with_borrow_mut(|batches| batches.push(batch));
             }
         });

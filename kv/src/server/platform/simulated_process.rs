@@ -47,7 +47,7 @@ thread_local! {
     static SPREADS_TOKENS: Cell<bool> = const { Cell::new(true) };
 }
 
-/// Sets whether this thread's processes spread the tokens of a cluster that they form. Earlier releases do not.
+/// Sets whether this thread's processes spread the tokens of a cluster that they form. Stored rings may have either kind.
 pub fn set_spreads_tokens(spreads: bool) {
     SPREADS_TOKENS.set(spreads);
 }
@@ -57,7 +57,7 @@ pub fn spreads_tokens() -> bool {
     SPREADS_TOKENS.get()
 }
 
-/// Makes the processes of a host speak no peer protocol above `cap`, as an earlier release does. None may be running.
+/// Makes the processes of a host speak no peer protocol above `cap`, as the previous release does. None may be running.
 pub fn set_protocol_cap(host: IpAddr, cap: Option<u16>) {
     PROTOCOL_CAPS.with_borrow_mut(|caps| caps.insert(host, cap));
 }

@@ -23,7 +23,7 @@ use crate::{
             frame::{FrameError, Parsed, Parser},
             reply,
         },
-        table::{CommandDef, Search},
+        table::{Lookup, spec::CommandSpec},
     },
     server::stats::commands::CommandLabel,
 };
@@ -393,8 +393,8 @@ impl Session {
     /// Records the last command for CLIENT LIST. `second` is empty if the command has no arguments.
     fn record_last_command(&self, name: &[u8], second: &[u8]) {
         let second = if second.is_empty() { None } else { Some(second) };
-        let command = match CommandDef::search(name, second.into_iter()) {
-            Search::Found(entry) => entry.name,
+        let command = match CommandSpec::lookup(name, second.into_iter()) {
+            Lookup::Entry(entry) => entry.name,
             // Redis lists an unknown command like this too.
             _ => "NULL",
         };

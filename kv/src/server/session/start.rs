@@ -17,7 +17,7 @@ use crate::{
         codec::{args::Args, reply},
         command::{Command, access::AccessCommand, client::ReplyMode},
         error::{CommandError, MAX_CLIENTS_REACHED},
-        table::{CommandDef, Search, spec::CommandId, verb::Verb},
+        table::{Lookup, spec::CommandSpec, verb::CommandId, verb::Verb},
     },
     server::{
         admin::health::LOADING,
@@ -32,13 +32,13 @@ impl Session {
         args: Args<'_>,
         range: Range<usize>,
     ) -> Option<Execution> {
-        let search = CommandDef::search(args.get(0), args.from(1));
+        let search = CommandSpec::lookup(args.get(0), args.from(1));
         self.measure(self.label(search), |session| session.start(search, args, range))
     }
 
     /// Returns the label under which a command is counted.
-    fn label(&self, search: Search) -> CommandLabel {
-        let (Search::Found(spec) | Search::NoSubcommand(spec)) = search else {
+    fn label(&self, search: Lookup) -> CommandLabel {
+        let (Lookup::Entry(spec) | Lookup::NoSubcommand(spec)) = search else {
             return CommandLabel::UNKNOWN;
         };
 
@@ -99,7 +99,7 @@ impl Session {
     }
 
     /// Checks, parses and runs the command at `range` of the input. Returns `None` if it must wait.
-    fn start(&mut self, search: Search, args: Args<'_>, range: Range<usize>) -> Option<Execution> {
+    fn start(&mut self, search: Lookup, args: Args<'_>, range: Range<usize>) -> Option<Execution> {
         if !self.auth.is_unrestricted() {
             // `deny` also sends the error.
             let is_denied = self.deny(args);
@@ -110,7 +110,7 @@ impl Session {
         }
 
         let spec = match search {
-            Search::Found(spec) if spec.takes_count(args.len()) => spec,
+            Lookup::Entry(spec) if spec.takes_count(args.len()) => spec,
             // `Command::parse_as` reports an unknown name or a wrong arity, and recognizes HELP.
             _ => return self.start_basic(search, args, range),
         };
@@ -139,7 +139,7 @@ impl Session {
     /// Like [`Session::start`], for a command that the user may run, and whose arguments satisfy its arity.
     fn start_valid(
         &mut self,
-        spec: &'static CommandDef,
+        spec: &'static CommandSpec,
         args: Args<'_>,
         range: Range<usize>,
     ) -> Option<Execution> {
@@ -161,7 +161,7 @@ impl Session {
                 self.apply_reply_mode();
                 self.run_admin(verb, args);
             }
-            _ => return self.start_basic(Search::Found(spec), args, range),
+            _ => return self.start_basic(Lookup::Entry(spec), args, range),
         }
         Some(Execution::Immediate)
     }
@@ -169,7 +169,7 @@ impl Session {
     /// Like [`Session::start`], for a conditional command. One that sends requests is timed for the slow log.
     fn start_conditional_timed(
         &mut self,
-        spec: &'static CommandDef,
+        spec: &'static CommandSpec,
         args: Args<'_>,
         range: Range<usize>,
     ) -> Option<Execution> {
@@ -199,7 +199,7 @@ impl Session {
     /// Like [`Session::start`], for a [`Command`] that the user may run.
     fn start_basic(
         &mut self,
-        search: Search,
+        search: Lookup,
         args: Args<'_>,
         range: Range<usize>,
     ) -> Option<Execution> {

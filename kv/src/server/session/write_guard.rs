@@ -22,8 +22,8 @@ use crate::{
         command::{Command, statement::Statement},
         error::integer,
         table::{
-            CommandDef,
-            spec::CommandId,
+            spec::CommandSpec,
+            verb::CommandId,
             verb::{UpdateVerb, Verb},
         },
     },
@@ -174,7 +174,7 @@ pub(super) const OVERLOADED: &str =
     "BUSY large writes arrive faster than the replicas store them; nothing was done; retry later";
 
 /// Returns whether a command may write. A script may, though Redis flags it only as taking keys.
-pub(super) fn is_write(spec: &CommandDef) -> bool {
+pub(super) fn is_write(spec: &CommandSpec) -> bool {
     spec.flags.iter().any(|flag| matches!(*flag, "write" | "movablekeys"))
 }
 
@@ -205,7 +205,7 @@ impl Session {
     /// a command of many small ones. A share is at most half the budget, so that one slow command does not stop all others.
     pub(super) fn throttle(
         &mut self,
-        spec: &CommandDef,
+        spec: &CommandSpec,
         args: Args<'_>,
         command_bytes: usize,
     ) -> Permission {
@@ -260,7 +260,7 @@ impl Session {
     }
 
     /// Returns whether a command writes a key that has too few responsive replicas for the connection's level.
-    fn lacks_replicas(&self, server: &Server, spec: &CommandDef, args: Args<'_>) -> bool {
+    fn lacks_replicas(&self, server: &Server, spec: &CommandSpec, args: Args<'_>) -> bool {
         let limits = server.node.limits();
         let lacks = |key: &[u8]| {
             let Ok(key) = Key::new(key, &limits) else { return false };
@@ -280,7 +280,7 @@ impl Session {
     /// Returns the bytes of large values that a command writes, and the size of its largest argument. A conditional write
     /// stores the entire value again, however little it changes.
     #[inline]
-    fn written_bytes(&self, spec: &CommandDef, args: Args<'_>, command_bytes: usize) -> WriteSize {
+    fn written_bytes(&self, spec: &CommandSpec, args: Args<'_>, command_bytes: usize) -> WriteSize {
         // Only conditional commands and scripts have a key whose stored value counts.
         let (key, padding) = match spec.verb {
             // `SETRANGE key offset value` may pad the value with zeros up to the offset.

@@ -21,7 +21,7 @@ impl Status {
     pub const LOADING: Self = Self { condition: Condition::Loading, memory: Pressure::Normal };
 }
 
-/// A node's load and lag, for the status pages of its peers. Part of peer protocol 18.
+/// A node's load and lag, for the status pages of its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
     /// The epoch of the ring to which the slot counts refer. Zero until the first measurement.
@@ -43,9 +43,9 @@ pub struct Vitals {
     pub slots_to_pull: u64,
     /// The number of slots that it no longer owns, and has yet to transfer.
     pub slots_to_hand_over: u64,
-    /// An upper bound on the size of one record, in bytes. Protocol 21 sends it separately, and earlier ones not at all.
+    /// An upper bound on the size of one record, in bytes. Feedback has it in a field of its own.
     #[serde(skip)]
-    pub largest_record: Option<usize>,
+    pub largest_record: usize,
 }
 
 impl Vitals {
@@ -66,7 +66,7 @@ impl Vitals {
     }
 }
 
-/// The options of a process on which ring decisions depend. Part of peer protocol 21.
+/// The options of a process on which ring decisions depend.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
     pub zone: Option<Zone>,
@@ -112,7 +112,6 @@ impl Profile {
 )]
 #[strum(serialize_all = "snake_case")]
 pub enum Condition {
-    /// Also assumed of a peer that speaks protocol 16, which reports nothing.
     #[default]
     Ok,
     /// Starting, joining or shutting down.

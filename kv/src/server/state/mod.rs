@@ -59,10 +59,7 @@ use super::{
     },
 };
 use crate::{
-    core::{
-        compat::WITH_FLOW_CONTROL,
-        types::{Epoch, NodeId},
-    },
+    core::types::{Epoch, NodeId},
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
@@ -296,8 +293,7 @@ impl Server {
         let offset = settings.clock_offset_ms;
         let ports =
             ServerPorts::new(me, ring.clone(), timers.clone(), offset, journal, was_evicted)
-                .with_clock(process.clock.clone())
-                .with_links(links.clone());
+                .with_clock(process.clock.clone());
 
         // The node takes the recovered state, and the writer the rest of the journal.
         let recovered = match &mut open_journal {
@@ -370,17 +366,10 @@ impl Server {
 
     /// Updates the largest value from this node's records and the peers' reports.
     pub(super) fn measure_values(&self) {
-        let limit = self.node.ring().limits().value;
-        let peers = self.links.connected_peers();
-
         let mut largest = memory_limit::largest_record(&self.node);
-        for peer in peers {
-            let reported = match self.links.version(peer) {
-                // An earlier release reports nothing, so assume the worst.
-                Some(version) if version < WITH_FLOW_CONTROL => Some(limit),
-                _ => self.links.vitals(peer).and_then(|vitals| vitals.largest_record),
-            };
-            largest = largest.max(reported.unwrap_or(0));
+        for peer in self.links.connected_peers() {
+            let reported = self.links.vitals(peer).map_or(0, |vitals| vitals.largest_record);
+            largest = largest.max(reported);
         }
         self.largest_value.measured(largest);
     }
@@ -415,7 +404,7 @@ impl Server {
     pub(super) fn check_conditional_writes(&self) -> Result<(), &'static str> {
         if !self.node.has_conditional_writes() {
             Err(
-                "conditional writes are not enabled; upgrade every member, then run `orrery upgrade`",
+                "conditional writes are not enabled yet; `orrery upgrade` waits until the members have agreed on them",
             )
         } else {
             self.check_gc_grace()
@@ -435,7 +424,7 @@ impl Server {
         }
     }
 
-    /// Returns the options of a member, unless it is not connected or runs an earlier release.
+    /// Returns the options of a member, unless it is not connected.
     pub(super) fn profile_of(&self, member: NodeId) -> Option<Profile> {
         if member == self.node.id() {
             Some(self.process.profile.clone())

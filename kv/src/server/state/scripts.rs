@@ -12,7 +12,7 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{
     core::{
-        compat::MessageTag,
+        message::MessageTag,
         message::{Body, Message},
         types::{NodeId, RequestId},
     },
@@ -57,7 +57,7 @@ impl ScriptId {
     }
 }
 
-/// A message between script caches. Part of peer protocol 19.
+/// A message between script caches.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ScriptMessage {
     /// Requests the source of a script.
@@ -194,7 +194,7 @@ mod tests {
             ),
             (ScriptMessage::Flush, vec![0, 2, 2]),
         ] {
-            assert_eq!(Body::tagged(MessageTag::Script, &message), Body::Gossip(bytes));
+            assert_eq!(Body::tagged(MessageTag::Script, &message).tagged_bytes(), bytes);
         }
     }
 }

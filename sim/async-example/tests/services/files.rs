@@ -126,7 +126,7 @@ fn over_streams() -> Sim<Roles> {
         .seeds(15)
 }
 
-fn crash_points(summary: &harness::node::Summary) -> u64 {
+fn crash_points(summary: &harness::Summary) -> u64 {
     summary
         .swept
         .tally

@@ -49,8 +49,6 @@ pub fn overtaken<V: Ord + Clone>(
     None
 }
 
-released_names!(order);
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -110,5 +110,3 @@ pub use self::{
     damage::{Counts, Damage, Extent, PowerLoss},
     handle::{Disk, File},
 };
-
-released_names!(disk);

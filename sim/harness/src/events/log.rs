@@ -300,8 +300,6 @@ impl<S: System> Log<S> {
     }
 }
 
-released_names!(log);
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,5 +30,3 @@ pub struct RecordedStep<S: System> {
     /// The outputs of the step.
     pub effects: Effects<S>,
 }
-
-released_names!(trace);

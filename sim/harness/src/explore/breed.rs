@@ -105,5 +105,3 @@ fn align_fault<S: Breedable>(child: &mut ScenarioOf<S>, random: &mut Random) {
     let index = random.random_range(0..child.faults.len());
     child.faults[index].at_ms = at.min(child.heal_at_ms.saturating_sub(1));
 }
-
-released_names!(breed);

@@ -165,5 +165,3 @@ fn run_all<S: HasProperties, I: Sync>(
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
-
-released_names!(hunt);

@@ -323,5 +323,3 @@ fn maybe_fault(
         Fault { at_ms, for_ms: random.random_range(50..=load_ms / 2), kind }
     })
 }
-
-released_names!(swarm);

@@ -449,5 +449,3 @@ pub(crate) fn add_later_pass(swept: &mut SweepResult, later: SweepResult) {
     swept.cpu += later.cpu;
     swept.wall += later.wall;
 }
-
-released_names!(sweep);

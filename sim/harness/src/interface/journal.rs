@@ -133,5 +133,3 @@ pub fn coverage_assertions() -> Vec<CoverageAssertion> {
     let asserted = Sometimes::VARIANTS.iter().filter(|event| **event != Sometimes::TailCut);
     asserted.map(name).collect()
 }
-
-released_names!(journal);

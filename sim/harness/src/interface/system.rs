@@ -413,5 +413,3 @@ impl<S: System> Io<S> {
         self.0.borrow_mut().effects.replies.push((ticket, reply));
     }
 }
-
-released_names!(system);

@@ -54,4 +54,4 @@ pub use self::{
 #[doc(inline)]
 pub use crate::platform::{fs, topology::NodeId};
 
-released_names!(node);
+pub use crate::verdict::failure::Failure;

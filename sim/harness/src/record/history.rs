@@ -57,5 +57,3 @@ pub struct RecordedOperation<A, R> {
     /// The outcome, which is unknown until the operation completes.
     pub outcome: Outcome<R>,
 }
-
-released_names!(history);

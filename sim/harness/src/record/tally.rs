@@ -244,8 +244,6 @@ impl Tally {
     }
 }
 
-released_names!(tally);
-
 #[cfg(test)]
 mod tests {
     use super::*;

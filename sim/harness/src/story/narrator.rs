@@ -167,5 +167,3 @@ pub(crate) fn is_about<S: HasProperties>(
 ) -> bool {
     key.is_none_or(|key| operation.action.key() == key)
 }
-
-released_names!(story::narrator);

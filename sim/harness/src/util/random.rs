@@ -173,8 +173,6 @@ impl Number for usize {
     }
 }
 
-released_names!(random);
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -208,8 +208,6 @@ pub(crate) fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String 
     prefix.text
 }
 
-released_names!(text);
-
 #[cfg(test)]
 mod tests {
     use super::*;

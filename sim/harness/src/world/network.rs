@@ -265,8 +265,6 @@ fn by_chance(link: Link, extra_rates: ExtraRates, extra_us: u64, random: &mut Ra
     }
 }
 
-released_names!(world::network);
-
 #[cfg(test)]
 mod tests {
     use super::*;

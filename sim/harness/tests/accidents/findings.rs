@@ -279,7 +279,7 @@ fn gossip(sim: Sim<Gossip>) -> Sim<Gossip> {
 fn long_outage_outlasts_the_longest_timer() {
     assert_fails(sim(gossip), "convergence", "all are members");
 
-    let admits_timers = |summary: harness::node::Summary| summary.to_string().contains("timers");
+    let admits_timers = |summary: harness::Summary| summary.to_string().contains("timers");
     assert!(!admits_timers(sim(|sim| gossip(sim).flag("readmits")).unwrap()));
     assert!(admits_timers(sim(|sim| gossip(sim).without_fault("long outage")).unwrap()));
 }

@@ -12,10 +12,7 @@ mod vacuity;
 
 use std::{fmt::Debug, hash::Hash, time::Duration};
 
-use harness::{
-    Failure, Model, Node, Sim,
-    node::{Exploration, Summary},
-};
+use harness::{Exploration, Failure, Model, Node, Sim, Summary};
 use tempfile::tempdir;
 
 /// On a busy machine the default may expire before the limit that a test is about.

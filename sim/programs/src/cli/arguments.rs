@@ -121,7 +121,6 @@ pub(super) enum Example {
     /// Orders with an outbox and a queue.
     Outbox,
     /// A command-line tool that saves a file.
-    #[value(alias = "cli")]
     Tool,
     /// Unmodified Redis, which loses a write in a power failure.
     Redis,

@@ -54,7 +54,7 @@ fn exec_keeps_its_flags_and_exit_codes() {
 #[test]
 fn init_keeps_the_names_of_its_examples() {
     let directory = Directory::new();
-    for example in ["counter", "bank", "outbox", "tool", "cli", "redis"] {
+    for example in ["counter", "bank", "outbox", "tool", "redis"] {
         directory.run(&format!("init {example} --example {example}")).exits_with(0);
     }
 }

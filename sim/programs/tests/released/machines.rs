@@ -13,9 +13,9 @@ const RELEASE: &str = "56c93570";
 /// The bytes at the offset of `stalls.toml` in Debian 12's build: the load of `seats`, after the call that takes the lock.
 const STALLED_INSTRUCTION: (usize, &[u8]) = (0x11a4, &[0x8b, 0x05, 0x96, 0x2e, 0x00, 0x00]);
 
-/// Returns the release's files, with its race compiled.
-fn with_race() -> Option<Directory> {
-    let directory = can_run(&["cc"]).then(|| sample(RELEASE))?;
+/// Returns a release's files, with its race compiled.
+fn with_race(release: &str) -> Option<Directory> {
+    let directory = can_run(&["cc"]).then(|| sample(release))?;
     let mut compiler = Command::new("cc");
     compiler.args(["-g", "-pthread", "gap_seats.c", "-o", "gap_seats"]);
     assert!(compiler.current_dir(directory.path("")).status().unwrap().success());
@@ -45,8 +45,14 @@ fn scenario_of_revision_3_keeps_its_verdict() {
 }
 
 #[test]
-fn saved_stall_keeps_its_verdict() {
-    let Some(directory) = with_race() else { return };
+fn saved_stalls_keep_their_verdicts() {
+    assert_stall_fails(RELEASE, 0);
+    // Its stall is in code that the fix skips, so the replay of the fix has no verdict.
+    assert_stall_fails("a3a5e919", 2);
+}
+
+fn assert_stall_fails(release: &str, code_when_fixed: i32) {
+    let Some(directory) = with_race(release) else { return };
     let (offset, instruction) = STALLED_INSTRUCTION;
     if !fs::read(directory.path("gap_seats")).unwrap()[offset..].starts_with(instruction) {
         return skip("the saved stall needs the code that Debian 12's cc generates");
@@ -54,7 +60,9 @@ fn saved_stall_keeps_its_verdict() {
 
     let failure = directory.run("exec --stalls stalls.toml -- ./gap_seats").exits_with(1);
     assert_eq!(failure.stdout, "RACE: one seat was sold twice\n");
-    directory.run("exec --stalls stalls.toml --env FIXED=1 -- ./gap_seats").exits_with(0);
+    directory
+        .run("exec --stalls stalls.toml --env FIXED=1 -- ./gap_seats")
+        .exits_with(code_when_fixed);
 
     // The seed alone does not explain the failure.
     directory.write("none.toml", "seed = 1\nstalls = []");
@@ -63,7 +71,7 @@ fn saved_stall_keeps_its_verdict() {
 
 #[test]
 fn search_keeps_its_flags_and_saves_its_stalls() {
-    let Some(directory) = with_race() else { return };
+    let Some(directory) = with_race(RELEASE) else { return };
 
     let search = "exec --seeds 300 --time 1h --jobs 1 --shrink-time 1h -- ./gap_seats";
     directory.run(search).exits_with(1);

@@ -6,6 +6,7 @@ mod applications;
 mod client;
 mod commands;
 mod containers;
+mod failures;
 mod machines;
 
 use std::{fs, path::Path};

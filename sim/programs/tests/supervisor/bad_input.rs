@@ -67,7 +67,9 @@ fn long_program_that_calls_without_end() {
 #[test]
 fn step_that_is_slow_in_real_time_is_no_finding() {
     require_support!();
-    let role = probe("busy").role("node", 1..=1);
+    // A loop that counts stays in one step for seconds of CPU time, on any host.
+    let counter = Program::new(super::healthy::executable()).args(["count"]);
+    let role = counter.ready_when_logged("done").role("node", 1..=1);
     let timeout = std::time::Duration::from_millis(200);
     let failure = Test::new(|sim| sim.role(role).step_timeout(timeout)).failure();
 

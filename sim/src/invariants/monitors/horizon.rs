@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use kv::core::{
-    compat::JournalItem,
     env::Entry,
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
     record::{Record, Version},
@@ -101,7 +100,7 @@ impl HorizonEvidence {
 
     /// Checks that a record at or below the horizon replaces another one, or has evidence.
     pub(super) fn appended(&self, cx: Context<'_>, entry: &Entry) -> Checked {
-        let JournalItem::Record(key, record) = entry.item() else { return Ok(()) };
+        let Entry::Record(key, record) = entry else { return Ok(()) };
         let horizon = cx.own.horizons.latest(&cx.slot_of(key));
         if record.version.timestamp > *horizon {
             return Ok(());

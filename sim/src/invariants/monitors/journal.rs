@@ -6,7 +6,6 @@
 
 use kv::{
     core::{
-        compat::JournalItem,
         env::Entry,
         message::{Body, KeyRequest, Message, ShardBody, SlotsRequest, TopologyBody},
         types::{Epoch, Slot},
@@ -93,8 +92,8 @@ fn check_purge_due(cx: Context<'_>, epoch: Epoch, body: &Body, slots: &Tombstone
 
 /// Checks that an entry lowers neither the epoch nor a GC horizon.
 pub(super) fn check_appended(cx: Context<'_>, entry: &Entry) -> Checked {
-    match entry.item() {
-        JournalItem::Ring(ring) => {
+    match entry {
+        Entry::Ring(ring) => {
             let before = *cx.own.epoch.latest(&());
             require!(
                 Some(ring.epoch()) >= before,
@@ -103,9 +102,9 @@ pub(super) fn check_appended(cx: Context<'_>, entry: &Entry) -> Checked {
                 ring.epoch()
             );
         }
-        JournalItem::Purged(slot, horizon, _) => {
+        Entry::Collected(slot, horizon, _) => {
             require!(
-                horizon >= *cx.own.horizons.latest(&slot),
+                horizon >= cx.own.horizons.latest(slot),
                 "horizon went back",
                 "lowered the GC horizon of {slot:?}"
             );

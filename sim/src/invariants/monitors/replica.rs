@@ -5,7 +5,6 @@
 //! at which it arrived, and its answer must match a state between that position and the last durable one.
 
 use kv::core::{
-    compat::Payload,
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer},
     record::{Record, Version},
     time::Timestamp,
@@ -46,7 +45,7 @@ impl Replica {
     /// Records the reads and writes in a message, which may be a batch.
     pub(super) fn received(&mut self, cx: Context<'_>, from: NodeId, message: &Message) {
         let is_version_query =
-            matches!(message.body.payload(), Payload::Batch(batch) if batch.has_version_queries());
+            matches!(&message.body, Body::Batch(batch) if batch.has_version_queries());
         let items = message.unbatched();
         for item in items.as_deref().unwrap_or(std::slice::from_ref(message)) {
             if let Body::KeyRequest(request) = &item.body {

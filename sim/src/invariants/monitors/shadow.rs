@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use harness::low_level::monitor::Journaled;
 use kv::core::{
-    compat::JournalItem,
     env::Entry,
     record::Version,
     ring::Acceptor,
@@ -62,39 +61,37 @@ impl Shadow {
             }
         };
 
-        match entry.item() {
-            JournalItem::Record(key, record) => {
+        match entry {
+            Entry::Record(key, record) => {
                 let newest = Some(record.version).max(*self.versions.latest(key));
                 self.versions.append(key.clone(), position, newest);
             }
-            JournalItem::Dropped(_, keys) => remove(keys),
-            JournalItem::Purged(slot, horizon, keys) => {
+            Entry::Dropped(_, keys) => remove(keys),
+            Entry::Collected(slot, horizon, keys) => {
                 remove(keys);
-                self.horizons.append(slot, position, horizon.max(*self.horizons.latest(&slot)));
+                self.horizons.append(*slot, position, *horizon.max(self.horizons.latest(slot)));
             }
 
-            JournalItem::Acceptor(epoch, state) => {
-                self.acceptors.append(epoch, position, state.clone())
-            }
-            JournalItem::Ring(ring) => {
+            Entry::Acceptor(epoch, state) => self.acceptors.append(*epoch, position, state.clone()),
+            Entry::Ring(ring) => {
                 let newest = Some(ring.epoch()).max(*self.epoch.latest(&()));
                 self.epoch.append((), position, newest);
             }
-            JournalItem::ClockFloor(mark) => {
-                let highest = mark.max(*self.high_water_mark.latest(&()));
+            Entry::ClockFloor(mark) => {
+                let highest = *mark.max(self.high_water_mark.latest(&()));
                 self.high_water_mark.append((), position, highest);
             }
 
-            JournalItem::Hint(target, key, _) => {
-                self.hints.insert((target, key.clone()));
+            Entry::Hint(target, key, _) => {
+                self.hints.insert((*target, key.clone()));
             }
-            JournalItem::HintsDropped(target, keys) => {
+            Entry::HintsDropped(target, keys) => {
                 for key in keys {
-                    self.hints.remove(&(target, key.clone()));
+                    self.hints.remove(&(*target, key.clone()));
                 }
             }
 
-            JournalItem::Register(_) => {
+            Entry::Register(_) => {
                 let (slot, register) = Register::of(entry).expect("the entry is a register");
                 self.registers.append(slot, position, register);
             }

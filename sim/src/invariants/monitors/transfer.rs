@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kv::core::{
-    compat::JournalItem,
     env::Entry,
     message::{
         Body, Message, Paxos, PulledPage, ShardBody, SlotsAnswer, SlotsRequest, TopologyBody,
@@ -65,18 +64,18 @@ impl Transfers {
 
     /// Follows a node that drops the leftovers of a slot.
     pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) -> Checked {
-        let JournalItem::Purged(slot, horizon, keys) = entry.item() else { return Ok(()) };
+        let Entry::Collected(slot, horizon, keys) = entry else { return Ok(()) };
         let Some(epoch) = *cx.own.epoch.latest(&()) else { return Ok(()) };
         let Some(transfer) = self.all.get_mut(&(epoch, cx.me)) else { return Ok(()) };
 
         if !keys.is_empty() {
-            transfer.discount_pages(slot);
+            transfer.discount_pages(*slot);
         }
 
         // An old replica holds no value that a purged tombstone has deleted.
-        let is_incoming = cx.rings.at(epoch).is_some_and(|ring| !ring.owners(slot).is_old(cx.me));
-        if is_incoming && horizon > *cx.own.horizons.latest(&slot) {
-            transfer.check_cleared(cx, slot, horizon, keys)?;
+        let is_incoming = cx.rings.at(epoch).is_some_and(|ring| !ring.owners(*slot).is_old(cx.me));
+        if is_incoming && horizon > cx.own.horizons.latest(slot) {
+            transfer.check_cleared(cx, *slot, *horizon, keys)?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ use kv::{
     server::{FsyncedBatch, fsynced, member_dirs, synced_files},
 };
 
-use super::{Complaint, compatibility::Compatibility};
+use super::Complaint;
 use crate::{
     adapter::{disk::SimDisk, journal::journals_equivalent},
     properties::{catalog::Guarantee, durability::copies},
@@ -99,21 +99,10 @@ impl Durable {
     }
 }
 
-/// Returns whether two rings of one epoch agree.
-fn rings_agree(one: &Ring, other: &Ring) -> bool {
-    if one == other {
-        return true;
-    }
-
-    // The initial ring is not decided: a node with an empty disk computes it, with the features of its release.
-    let is_initial = other.epoch() <= Epoch(1);
-    is_initial && one.clone().with_conditional_writes() == other.clone().with_conditional_writes()
-}
-
 impl Ledger {
     /// Adds the batches that were fsynced since the last call.
-    pub fn update(&mut self, compatibility: &Compatibility) {
-        for FsyncedBatch { at, machine, bytes, format, .. } in fsynced() {
+    pub fn update(&mut self) {
+        for FsyncedBatch { at, machine, bytes, .. } in fsynced() {
             let Some(head) = read_batch_head(&bytes) else { continue };
             let journal = self.journals.entry(head.folder).or_insert_with(|| Durable::new(machine));
 
@@ -124,7 +113,6 @@ impl Ledger {
             journal.last_batch = head.number;
 
             for entry in read_entries(&head, &bytes[BATCH_HEAD..]).flatten() {
-                compatibility.check_entry(machine, head.folder, format, &entry);
                 journal.add(entry, at);
             }
         }
@@ -159,7 +147,7 @@ impl Ledger {
         let mut by_epoch = BTreeMap::new();
         for ring in self.rings() {
             let first = *by_epoch.entry(ring.epoch()).or_insert(ring);
-            if !rings_agree(first, ring) {
+            if first != ring {
                 let message = format!("conflicting rings for epoch {}", ring.epoch());
                 return Err(Violation::new(INVARIANT, message));
             }

@@ -3,9 +3,9 @@
 //! A check that questions a server returns a `Result`, and a missing reply is an error like a wrong one. A check that does
 //! not apply returns `Ok`, and counts the reason as an [`Exemption`](super::coverage::Exemption).
 
-pub(super) mod compatibility;
 pub(super) mod durability;
 mod healed;
+pub(super) mod links;
 pub(super) mod pipeline_order;
 mod resends;
 pub(super) mod scan;

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use kv::{
     core::{
         canonical,
-        compat::Payload,
+        message::Body,
         message::{KeyRequest, Message},
     },
     wire,
@@ -45,8 +45,7 @@ impl HeavyMessage {
             return true;
         }
 
-        let is_write =
-            matches!(later.body.payload(), Payload::KeyRequest(KeyRequest::Write { .. }));
+        let is_write = matches!(&later.body, Body::KeyRequest(KeyRequest::Write { .. }));
         is_write && self.message.unbatched().is_some_and(|batch| batch.contains(later))
     }
 }

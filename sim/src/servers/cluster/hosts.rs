@@ -5,11 +5,14 @@
 
 use std::{sync::MutexGuard, time::Duration};
 
-use kv::server::{Options, Settings, Start, set_protocol_cap};
+use kv::{
+    server::{Options, Settings, Start, set_protocol_cap},
+    wire::OLDEST_PROTOCOL,
+};
 use madsim::time::sleep;
 
 use super::{
-    Cluster,
+    Cluster, Release,
     addresses::{MOVED_PEER_PORT, machine, peer_address},
     process::{Process, switch_to_empty_dir},
     refusals::advised_limit,
@@ -88,41 +91,36 @@ impl Cluster {
         self.release(node);
     }
 
-    /// Chooses the release of a new host. During an upgrade, joiners take turns with the earlier and the current one.
+    /// Chooses the release of a new host. During an upgrade, joiners take turns with the previous and the current one.
     pub(super) fn provision(&self, node: u32) {
-        let Some(upgrade) = self.setup.tuning.upgrade else { return };
         let is_founder = node <= self.setup.nodes;
         let first_joiner = self.setup.nodes + 1;
         let is_old = is_founder || (node - first_joiner).is_multiple_of(2);
-        if is_old && !self.is_rolled_out() {
-            self.install(node, Some(upgrade.from_protocol));
-            self.hosts().never_upgraded.insert(node);
+        if self.setup.tuning.upgrade.is_some() && is_old && !self.is_rolled_out() {
+            self.install(node, Release::Previous);
         }
     }
 
-    /// Gives a stopped node the release whose newest protocol is `cap`, or the current one.
-    pub fn install(&self, node: u32, cap: Option<u16>) {
-        set_protocol_cap(machine(node), cap);
-
-        let mut hosts = self.hosts();
-        if let Some(cap) = cap {
-            hosts.old.insert(node);
-            self.recorder.narrate("change", format!("n{node} gets a release with protocol {cap}"));
-        } else if hosts.old.contains(&node) {
-            hosts.old.remove(&node);
-            hosts.never_upgraded.remove(&node);
-            self.recorder.narrate("change", format!("n{node} gets the current release"));
-        }
+    /// Gives a stopped node a release.
+    pub fn install(&self, node: u32, release: Release) {
+        let name = match release {
+            Release::Previous => {
+                set_protocol_cap(machine(node), Some(OLDEST_PROTOCOL));
+                self.hosts().old.insert(node);
+                "previous"
+            }
+            Release::Current => {
+                set_protocol_cap(machine(node), None);
+                self.hosts().old.remove(&node);
+                "current"
+            }
+        };
+        self.recorder.narrate("change", format!("n{node} gets the {name} release"));
     }
 
-    /// Returns the nodes that have the earlier release.
+    /// Returns the nodes that have the previous release.
     pub fn old_nodes(&self) -> Vec<u32> {
         self.nodes().into_iter().filter(|node| self.hosts().old.contains(node)).collect()
-    }
-
-    /// Returns whether a node has only ever had the earlier release.
-    pub fn was_never_upgraded(&self, node: u32) -> bool {
-        self.hosts().never_upgraded.contains(&node)
     }
 
     /// Gives all later joiners the current release.

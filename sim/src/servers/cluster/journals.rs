@@ -11,7 +11,7 @@ impl Cluster {
     /// Returns the ledger, with all fsyncs so far.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         let mut ledger = self.ledger.lock().expect("the lock is not poisoned");
-        ledger.update(&self.compatibility);
+        ledger.update();
         ledger
     }
 

@@ -23,12 +23,13 @@ use madsim::runtime::Handle;
 use pipes::Network;
 
 pub use self::addresses::{Server, client_address, machine, node_on, peer_address};
+pub use self::rollout::Release;
 use self::{
     process::{Process, ProcessRun, Processes, unexpected_exit},
     rollout::Hosts,
 };
 use super::{
-    checks::{compatibility::Compatibility, durability::Ledger},
+    checks::{durability::Ledger, links},
     coverage::Sometimes,
     eligibility::ring_stays,
     recorder::Recorder,
@@ -59,7 +60,6 @@ pub struct Cluster {
     /// The durable entries of each journal.
     ledger: Mutex<Ledger>,
     hosts: Mutex<Hosts>,
-    pub compatibility: Arc<Compatibility>,
 }
 
 /// The number of active faults that affect one node.
@@ -126,9 +126,10 @@ impl Cluster {
         dir: PathBuf,
     ) -> Self {
         let setup = &scenario.cluster;
+        links::install(&setup.tuning, recorder.clone());
+
         Self {
             settings: initial_settings(setup),
-            compatibility: Compatibility::install(scenario, recorder.clone()),
             network,
             recorder,
             setup: setup.clone(),

@@ -1,7 +1,6 @@
 //! Generation of the faults that only full servers have.
 //!
-//! Each fault has a random stream of its own. The load lasts until `heal_at_ms`. An upgrade *starts disabled* if the
-//! earlier release has no conditional writes.
+//! Each fault has a random stream of its own. The load lasts until `heal_at_ms`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use harness::{
 use kv::core::time::Micros;
 
 use crate::{
-    scenario::{ChangeKind, FullMemory, MovedAddress, Storage, TunedScenario, Upgrade},
+    scenario::{ChangeKind, FullMemory, Ignored, MovedAddress, Storage, TunedScenario, Upgrade},
     servers::eligibility::is_possible,
 };
 
@@ -32,14 +31,6 @@ pub fn add_server_faults(scenario: &mut TunedScenario) {
         let is_reconfigured = !scenario.cluster.tuning.reconfigurations.is_empty();
         scenario.cluster.tuning.upgrade = if is_reconfigured { None } else { upgrade(scenario) };
         scenario.cluster.tuning.moved_address = moved_address(scenario);
-    }
-
-    if scenario.cluster.tuning.upgrade.is_some_and(Upgrade::starts_disabled)
-        && let Some(join) = scenario.changes.iter_mut().find(|it| it.kind == ChangeKind::Join)
-    {
-        // A join at the very start precedes the rollout, so the joiner has the earlier release.
-        join.at_ms = 0;
-        scenario.changes.sort_by_key(|change| change.at_ms);
     }
 
     scenario.cluster.tuning.full_memory = full_memory(scenario);
@@ -66,24 +57,18 @@ fn has_join(scenario: &TunedScenario) -> bool {
     scenario.changes.iter().any(|change| change.kind == ChangeKind::Join)
 }
 
-/// Draws a rolling upgrade from an earlier release, or none.
+/// Draws a rolling upgrade from the previous release, or none.
 fn upgrade(scenario: &TunedScenario) -> Option<Upgrade> {
     let random = &mut Random::new(scenario.seed, "upgrade");
-    let starts_disabled = random.random_bool(if has_join(scenario) { 0.9 } else { 0.3 });
-    let has_upgrade = starts_disabled || random.random_bool(0.3);
-    if !has_upgrade {
+    if !random.random_bool(0.25) {
         return None;
     }
-
-    // Conditional writes came with protocol 19. A repeated entry is drawn more often.
-    let protocols: &[u16] = if starts_disabled { &[16, 16, 16, 17, 18, 18] } else { &[19, 20, 21] };
-    let from_protocol = pick(protocols, random);
 
     // The rollout takes about a step for each node, and a half or a quarter of the load in all.
     let steps = u64::from(scenario.cluster.nodes) + 2;
     let step_ms = scenario.heal_at_ms / steps / pick(&[2, 4], random);
     Some(Upgrade {
-        from_protocol,
+        from_protocol: Ignored,
         step_ms: step_ms.clamp(1, 2_000),
         rolls_back: random.random_bool(0.7),
     })

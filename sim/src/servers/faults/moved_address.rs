@@ -28,11 +28,7 @@ impl Run<'_> {
             return;
         }
 
-        let change = || {
-            // An earlier release cannot move.
-            self.cluster.install(node, None);
-            self.cluster.move_address(node);
-        };
+        let change = || self.cluster.move_address(node);
         self.cluster.restart(node, Duration::from_millis(for_ms), change).await;
         self.recorder.once(Sometimes::Moved);
     }

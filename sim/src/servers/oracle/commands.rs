@@ -10,9 +10,10 @@ use kv::{
     resp::{
         table::{
             COMMANDS,
-            spec::{ClientSubcommand, ClusterSubcommand, CommandId, CommandSpec},
+            spec::CommandSpec,
             unsupported::UNSUPPORTED,
             verb::{AccessVerb, AdminVerb, Verb},
+            verb::{ClientSubcommand, ClusterSubcommand, CommandId},
         },
         ttl::Unit,
     },
@@ -64,9 +65,7 @@ impl Oracle {
         let specs: Vec<&CommandSpec> = match roll {
             0..40 => COMMANDS[..FREQUENT_COMMANDS].iter().collect(),
             40..55 => all.filter(|spec| spec.keys.is_some()).collect(),
-            55..62 => {
-                all.filter(|spec| spec.verb() == Some(Verb::Basic(CommandId::Scan))).collect()
-            }
+            55..62 => all.filter(|spec| spec.verb == Verb::Basic(CommandId::Scan)).collect(),
             _ => all.collect(),
         };
 
@@ -123,7 +122,7 @@ impl Oracle {
             3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
             4 => Step::refused(&["SET", &key, "refused", "PX", "0"]),
             // One argument too many, as the arity counts the name. EXEC has an error of its own for that.
-            5 if spec.arity > 0 && spec.verb() != Some(Verb::Basic(CommandId::Exec)) => {
+            5 if spec.arity > 0 && spec.verb != Verb::Basic(CommandId::Exec) => {
                 Step::refused(&name(spec)).with(vec![key; spec.arity.unsigned_abs().into()])
             }
             _ => Step::refused(&["NO-SUCH-COMMAND", &key]),
@@ -139,7 +138,7 @@ impl Oracle {
     /// Generates a call of a command. Most take one step. The arms that `return` may take several.
     #[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn steps(&mut self, spec: &CommandSpec) -> Vec<Step> {
-        vec![match spec.verb().expect("it is from the table") {
+        vec![match spec.verb {
             Verb::Basic(id) => return self.basic(id, spec),
             Verb::Unlink => self.multi_key(CommandId::Del, spec),
             Verb::AclContainer | Verb::ScriptContainer => Step::refused(&name(spec)),
@@ -151,7 +150,6 @@ impl Oracle {
             }
             Verb::Access(verb) => access_command(verb, spec),
             Verb::Admin(verb) => admin_command(verb),
-            _ => panic!("the oracle does not know what to expect of {}", spec.name),
         }]
     }
 
@@ -235,7 +233,7 @@ impl Oracle {
         let write = |ttl| Expect::Write(vec![(key.clone(), value.clone())], ttl);
         let count = pick(&[1, 300, 1_000_000], &mut self.random);
 
-        if let Some(Verb::Basic(CommandId::SetFor(unit))) = spec.verb() {
+        if let Verb::Basic(CommandId::SetFor(unit)) = spec.verb {
             let words = [spec.name, &key, &count.to_string(), &value];
             return Step::new(&words, write(Ttl::After(count * millis(unit))));
         }
@@ -433,7 +431,6 @@ fn admin_command(verb: AdminVerb) -> Step {
         AdminVerb::RingRebalance => Step::refused(&["ring", "rebalance", "weight", "n1", "0"]),
         AdminVerb::RingLeaveZone => Step::refused(&["ring", "leave-zone", "nowhere"]),
         AdminVerb::RingLimits => Step::refused(&["ring", "limits", "max-key", "0"]),
-        _ => panic!("the oracle does not know what to expect of {verb:?}"),
     }
 }
 

@@ -68,7 +68,6 @@ impl Oracle {
                 (&[key, "9"], integer(0))
             }
             Update::Persist => (&[key], integer(0)),
-            _ => panic!("the oracle does not know what to expect of {verb:?}"),
         };
         self.conditional(spec, args, expect)
     }
@@ -89,7 +88,6 @@ impl Oracle {
                 (&[UNKNOWN_SCRIPT], Expect::Reply(Reply::Array(vec![Reply::Integer(0)])))
             }
             Script::Flush => (&[], Expect::ok()),
-            _ => panic!("the oracle does not know what to expect of {verb:?}"),
         };
         self.conditional(spec, args, expect)
     }

@@ -29,7 +29,7 @@ pub(super) fn imbalance(before: &Layout, next: &Layout) -> Option<String> {
         return uneven_share(next, &Deviations::new());
     }
 
-    let is_plain_join = !next.ring.is_extended() && next.staying() == next.members();
+    let is_plain_join = !next.ring.has_placements() && next.staying() == next.members();
     let was_even = uneven_share(before, &Deviations::new()).is_none();
     if is_plain_join && was_even {
         return uneven_share(next, &unavoidable_deviations(before, next));

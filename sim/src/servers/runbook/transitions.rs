@@ -256,7 +256,7 @@ impl Session<'_, '_> {
         let is_configured = kept.into_iter().all(has_options);
 
         // The founders apply their options by themselves.
-        if is_configured && !before.ring.is_extended() {
+        if is_configured && !before.ring.has_placements() {
             return Ok(());
         }
 
@@ -302,16 +302,12 @@ fn check_moved_slots(before: &Layout, next: &Layout, id: NodeId) -> Result<(), V
         return Ok(());
     }
 
-    // Unless the ring is extended, a replacement's tokens are beside its predecessor's, where each may displace one slot.
-    let is_shifted = predecessor.is_some() && !next.ring.is_extended();
-    let shifted_slots = if is_shifted { next.ring.members()[&id].tokens.len() } else { 0 };
-
     let joiners = next.members_in(Joining);
     let moved_slots = next.count_slots(|range| {
         let gainers = &range.new - &range.old;
         !gainers.is_subset(&joiners)
     });
-    if moved_slots > shifted_slots {
+    if moved_slots > 0 {
         let change = format!("moves slots between other members for the join of {id}");
         return unjustified(next, change);
     }

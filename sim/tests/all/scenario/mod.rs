@@ -1,7 +1,5 @@
 //! Scenario files: parsing, validation and replay.
 
-mod released;
-
 use std::process::Command;
 
 use harness::low_level::{

@@ -4,7 +4,6 @@ use std::{fmt::Write as _, ops::Range};
 
 use harness::low_level::system::System as _;
 use kv::core::{
-    compat::{JournalItem, Payload},
     conditional::{RegisterBody, RegisterMessage},
     env::{Entry, Reply, Request},
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
@@ -95,8 +94,8 @@ fn reply(reply: &Reply) -> String {
 }
 
 fn journal_entry(entry: &Entry) -> String {
-    match entry.item() {
-        JournalItem::Record(key, stored) => format!("{key} = {}", record(Some(stored))),
+    match entry {
+        Entry::Record(key, stored) => format!("{key} = {}", record(Some(stored))),
         _ => Store::show_entry(entry),
     }
 }
@@ -119,7 +118,7 @@ fn record(record: Option<&Record>) -> String {
 
 /// Describes a message without its request id. Returns `None` for a probe.
 fn message(message: &Message) -> Option<String> {
-    if matches!(message.body.payload(), Payload::Latency(_)) {
+    if matches!(&message.body, Body::Latency(_)) {
         return None;
     }
     if let Some(register) = RegisterMessage::decode(message) {

@@ -240,7 +240,7 @@ fn removal_that_would_overfill_a_zone_is_refused_however_it_comes_about() {
     assert!(ask(&cluster, 1, &["ring"]).contains("zone a is down"));
     let n2 = cluster.address(1).to_string();
     let (_, _, warning) = orrery(&["rebalance", "--weight=n2=2", "--dry-run", "--connect", &n2]);
-    assert!(warning.contains("are down, or run an earlier release: n1 n4"), "{warning}");
+    assert!(warning.contains("are down: n1 n4"), "{warning}");
     // n4 would take half of n1's slots, so the change would end with its eviction too.
     assert!(refused(&["evict", "n1", "--connect", &n2]).contains("n5 would hold about"));
     std::fs::remove_dir_all(cluster.data(0)).unwrap();

@@ -12,7 +12,7 @@ use tests::{
 };
 
 use super::{MEMBERS, WRITERS, WRITES_PER_STEP};
-use crate::release::V0_3_0;
+use crate::release::previous_binary;
 
 const PASSWORD: &str = "sesame";
 
@@ -64,16 +64,16 @@ fn has_all(node: &str, written: &Written) -> redis::RedisResult<bool> {
 
 #[test]
 #[ignore = "builds a release; run by `cargo verify --long`"]
-fn open_cluster_of_a3a5e919_upgrades_in_one_roll() {
-    let Some(old) = V0_3_0.binary("rolling upgrade") else { return };
+fn open_cluster_upgrades_in_one_roll() {
+    let Some(old) = previous_binary() else { return };
     let mut cluster = Cluster::start_program(&old, 3, &[]);
     roll(&mut cluster, &[&["--trusted-network"]], &[], "");
 }
 
 #[test]
 #[ignore = "builds a release; run by `cargo verify --long`"]
-fn cluster_of_a3a5e919_with_a_password_upgrades_in_two_rolls_and_is_then_closed() {
-    let Some(old) = V0_3_0.binary("rolling upgrade") else { return };
+fn cluster_with_a_password_upgrades_in_two_rolls_and_is_then_closed() {
+    let Some(old) = previous_binary() else { return };
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, PASSWORD).unwrap();
     let closed = ["--password-file", file.path().to_str().unwrap()];

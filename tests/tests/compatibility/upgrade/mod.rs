@@ -1,29 +1,24 @@
-//! A rolling upgrade from each release, a rollback, and `orrery upgrade` where it is needed, while clients write.
+//! A rolling upgrade from the previous release, and a rollback, while clients write.
 
 mod changelog;
 mod counters;
-mod founders;
 mod simulated;
-mod zones;
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use kv::journal::{directory::Directory, scan::scan};
 use redis::{Commands as _, RedisResult};
 use rustix::process::Signal;
 use tests::{
     cluster::Cluster,
-    process::{Process, binary, eventually, orrery, refused},
+    process::{Process, binary, eventually},
     rings::{ask, fill, wait_for_members, wait_until_ready},
     rolling::{Progress, Written, with_writers},
     session::Session,
 };
 
 use self::counters::Counters;
-use crate::{
-    release::{Release, V0_1_0, V0_1_1, V0_1_2, V0_2_0, V0_2_1, V0_2_2, V0_3_0},
-    released_data::backup_lines,
-};
+use crate::release::previous_binary;
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 /// Records that the release writes before the upgrade.
@@ -91,25 +86,6 @@ pub fn journal_format(data: &Path) -> u32 {
     segments.values().filter_map(|segment| segment.version).max().unwrap()
 }
 
-/// Asserts that a node refuses the conditional commands, and says how to enable them.
-pub fn assert_disabled(session: &mut Session) {
-    let refusal = |name: &str| {
-        format!(
-            "ERR unknown command '{name}': conditional writes are not enabled; upgrade every member, then run `orrery upgrade`; nothing was done"
-        )
-    };
-    session.wait_for("SET counter 0", "OK");
-    session.expect(&[
-        ("INFO cluster", "…\nconditional_writes:disabled\r…"),
-        ("INCR counter", &refusal("INCR")),
-        ("EXPIRE counter 0", &refusal("EXPIRE")),
-        ("SET counter 1 XX", "ERR …`orrery upgrade`…"),
-        (r#"EVAL "return redis.call('INCR', KEYS[1])" 1 counter"#, &refusal("EVAL")),
-    ]);
-    session.pipeline("MULTI\nINCR counter\nEXEC");
-    session.wait_for("GET counter", "0");
-}
-
 /// Asserts that a node runs conditional commands, which bring the counter to `count`.
 pub fn assert_enabled(session: &mut Session, count: u16) {
     session.wait_for("INFO cluster", "…\nconditional_writes:enabled\r…");
@@ -119,22 +95,6 @@ pub fn assert_enabled(session: &mut Session, count: u16) {
     session.wait_for(r#"EVAL "return redis.call('GET', KEYS[1])" 1 counter"#, &count.to_string());
 }
 
-/// Runs `orrery upgrade` until it succeeds. It fails while a link to a restarted member is still missing.
-pub fn upgrade(node: SocketAddr) {
-    let run = || orrery(&["upgrade", "--connect", &node.to_string()]).0;
-    eventually("`orrery upgrade` succeeds", || (run() == Some(0)).then_some(()));
-    assert_eq!(run(), Some(0), "a second upgrade has nothing to do");
-}
-
-/// Asserts that `orrery upgrade` fails because of n2.
-fn assert_n2_blocks_upgrade(cluster: &Cluster) {
-    eventually("a refusal that names n2", || {
-        let error = refused(&["upgrade", "--connect", &cluster.address(0).to_string()]);
-        error.contains("n2").then(|| println!("{}", error.trim_end()))
-    });
-    assert_disabled(&mut cluster.session(0));
-}
-
 /// Runs the release to completion, and returns its exit code and its log.
 fn run_release(old: &Path, args: &[&str]) -> (Option<i32>, String) {
     let args: Vec<String> = args.iter().map(ToString::to_string).collect();
@@ -142,57 +102,13 @@ fn run_release(old: &Path, args: &[&str]) -> (Option<i32>, String) {
     (process.wait().code(), process.log())
 }
 
-/// Takes a backup with the current build, checks its format, and has the release restore it into a node of its own.
-fn restore_with_release(cluster: &Cluster, old: &Path, format: u32) -> (Option<i32>, String) {
+/// Takes a backup with the current build, and has the release restore it into a node of its own.
+fn restore_with_release(cluster: &Cluster, old: &Path) -> (Option<i32>, String) {
     let directory = tempfile::tempdir().unwrap();
     let backup = directory.path().join("backup").display().to_string();
     ask(cluster, 0, &["backup", &backup]);
-    let header = format!(r#"{{"orrery_backup":{format},"#);
-    assert_eq!(backup_lines(&backup).iter().filter(|line| line.contains(&header)).count(), 64);
     let target = Cluster::start_program(old, 1, &[]);
     run_release(old, &["restore", &backup, "--connect", &target.address(0).to_string()])
-}
-
-/// Enables conditional writes in a cluster in which only n2 runs the release.
-fn enable_conditional_writes(cluster: &mut Cluster, old: &Path, progress: &Progress) {
-    assert_n2_blocks_upgrade(cluster);
-    cluster.nodes[1].kill();
-    assert_n2_blocks_upgrade(cluster);
-    cluster.use_program(binary());
-    cluster.nodes[1] = cluster.process(1);
-    wait_until_ready(&mut cluster.nodes[1]);
-    for node in 0..3 {
-        assert_disabled(&mut cluster.session(node));
-    }
-    let (code, log) = restore_with_release(cluster, old, 3);
-    assert_eq!(code, Some(0), "{log}");
-    upgrade(cluster.address(0));
-    for node in 0..3 {
-        assert_enabled(&mut cluster.session(node), node + 1);
-    }
-    progress.wait_for(WRITES_PER_STEP);
-}
-
-/// Asserts that the release can use neither the files of an upgraded cluster nor the cluster itself.
-fn assert_release_is_shut_out(cluster: &mut Cluster, old: &Path) {
-    let assert_refusal = |what: &str, (code, log): (Option<i32>, String), reason: &str| {
-        assert_eq!(code, Some(1), "{what}: {code:?}: {log}");
-        assert!(log.contains(reason), "{what}: {code:?}: {log}");
-        println!("the release's {what}: {}", log.lines().last().unwrap());
-    };
-    assert_refusal("restore", restore_with_release(cluster, old, 4), "version 4 of");
-    cluster.use_program(old);
-    let mut joiner = cluster.joiner(3, 0);
-    assert_refusal("join", (joiner.wait().code(), joiner.log()), "protocol");
-    cluster.nodes[2].kill();
-    assert_eq!(journal_format(&cluster.data(2)), 5);
-    let mut rolled_back = cluster.process(2);
-    assert_refusal("rollback", (rolled_back.wait().code(), rolled_back.log()), "version 5");
-    // The refusal has left the journal intact.
-    cluster.use_program(binary());
-    cluster.nodes[2] = cluster.process(2);
-    assert_eq!(wait_until_ready(&mut cluster.nodes[2]), "n3");
-    assert_enabled(&mut cluster.session(2), 4);
 }
 
 /// Starts a cluster of the release, and fills it.
@@ -223,12 +139,7 @@ fn roll(
     }
 }
 
-fn assert_nothing_lost(
-    cluster: &Cluster,
-    release: Release,
-    mut expected: Expected,
-    written: Written,
-) {
+fn assert_nothing_lost(cluster: &Cluster, mut expected: Expected, written: Written) {
     expected.extend(written.last.into_iter().map(|(key, value)| (key, Some(value))));
     // Each member is a replica of every key, and answers a read at ONE from its own store. This comes first, because QUORUM
     // reads would repair what replication missed.
@@ -242,29 +153,15 @@ fn assert_nothing_lost(
         assert_eq!(wrong, [""; 0], "keys lost at {}", MEMBERS[usize::from(node)]);
     }
     println!(
-        "upgrade from {}: {} writes acknowledged, {} keys verified on each node, none lost; errors: {:?}",
-        release.commit,
+        "{} writes acknowledged, {} keys verified on each node, none lost; errors: {:?}",
         written.acknowledged,
         expected.len(),
         written.refused
     );
 }
 
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_4475b2b_and_rollback_lose_no_acknowledged_write() {
-    let Some(old) = V0_1_0.binary("rolling upgrade") else { return };
-    let (mut cluster, mut expected) = start(&old);
-    let written = under_load(&mut cluster, |cluster, progress| {
-        roll(cluster, &old, &mut expected, |_| progress.wait_for(WRITES_PER_STEP));
-        enable_conditional_writes(cluster, &old, progress);
-    });
-    assert_release_is_shut_out(&mut cluster, &old);
-    assert_nothing_lost(&cluster, V0_1_0, expected, written);
-}
-
 /// Upgrades and rolls back a cluster with conditional writes, while clients also increment counters.
-fn roll_with_counters(cluster: &mut Cluster, release: Release, old: &Path, mut expected: Expected) {
+fn roll_with_counters(cluster: &mut Cluster, old: &Path, mut expected: Expected) {
     let counters = Counters::start(cluster);
     counters.wait_for(&[0, 1, 2]);
     let written = under_load(cluster, |cluster, progress| {
@@ -275,22 +172,15 @@ fn roll_with_counters(cluster: &mut Cluster, release: Release, old: &Path, mut e
     });
 
     counters.stop_and_check(cluster);
-    assert_nothing_lost(cluster, release, expected, written);
-    let (code, log) = restore_with_release(cluster, old, 4);
+    assert_nothing_lost(cluster, expected, written);
+    let (code, log) = restore_with_release(cluster, old);
     assert_eq!(code, Some(0), "{log}");
 }
 
 #[test]
 #[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_97f7b88_and_rollback_lose_no_plain_or_conditional_write() {
-    let Some(old) = V0_1_1.binary("rolling upgrade") else { return };
-    let (mut cluster, expected) = start(&old);
-    roll_with_counters(&mut cluster, V0_1_1, &old, expected);
-}
-
-/// Upgrades and rolls back a cluster to which the release has given zones, weights and raised limits.
-fn roll_with_zones(release: Release) {
-    let Some(old) = release.binary("rolling upgrade") else { return };
+fn rolling_upgrade_and_rollback_keep_writes_zones_weights_and_limits() {
+    let Some(old) = previous_binary() else { return };
     let (mut cluster, expected) = start(&old);
     for command in [
         "rebalance --zone n1=a --zone n2=b --zone n3=c --weight n2=3",
@@ -302,7 +192,7 @@ fn roll_with_zones(release: Release) {
     }
     assert_eq!(journal_format(&cluster.data(0)), 6);
 
-    roll_with_counters(&mut cluster, release, &old, expected);
+    roll_with_counters(&mut cluster, &old, expected);
 
     // n2 runs the release again, and the others the current build.
     let large_write = format!("SET {} {}", "k".repeat(100), "v".repeat(8_192));
@@ -312,34 +202,4 @@ fn roll_with_zones(release: Release) {
         session.wait_for("CONSISTENCY WRITE ALL", "OK");
         session.wait_for(&large_write, "OK");
     }
-}
-
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_c9aa626_and_rollback_keep_writes_zones_weights_and_limits() {
-    roll_with_zones(V0_1_2);
-}
-
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_7922b694_and_rollback_keep_writes_zones_weights_and_limits() {
-    roll_with_zones(V0_2_0);
-}
-
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_e91573da_and_rollback_keep_writes_zones_weights_and_limits() {
-    roll_with_zones(V0_2_1);
-}
-
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_56c93570_and_rollback_keep_writes_zones_weights_and_limits() {
-    roll_with_zones(V0_2_2);
-}
-
-#[test]
-#[ignore = "builds a release; run by `cargo verify --long`"]
-fn rolling_upgrade_from_a3a5e919_and_rollback_keep_writes_zones_weights_and_limits() {
-    roll_with_zones(V0_3_0);
 }

@@ -52,8 +52,7 @@ const SWEEP_TESTS: [&str; 3] = [
 ];
 
 /// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
-const DEFERRED_TO_LONG: [&str; 18] = [
-    "api",
+const DEFERRED_TO_LONG: [&str; 21] = [
     "async",
     "clients",
     "commands",
@@ -69,7 +68,11 @@ const DEFERRED_TO_LONG: [&str; 18] = [
     "slow-harness",
     "slow-unit",
     "sweep-tests",
+    "test-disks",
     "test-examples",
+    "test-operations",
+    "test-safeguards",
+    "test-verify",
     "tools",
 ];
 
@@ -152,7 +155,7 @@ fn lints(graph: &Graph) -> Vec<Step> {
         .union(graph.all_targets("model"));
     let async_code = graph.all_targets("async-example").union(graph.all_targets("async-benchmark"));
 
-    // Naming an example gives the dependencies their test features. The step `api` reuses this build.
+    // Naming an example gives the dependencies their test features.
     let doc = "doc --quiet --no-deps --workspace --all-features --lib --bins --example client";
     vec![
         // `--all-targets` omits the test programs that plain `cargo test` omits.
@@ -186,7 +189,6 @@ fn lints(graph: &Graph) -> Vec<Step> {
 /// The tests that read the manual, and those that install or build other programs.
 fn tools(graph: &Graph) -> Vec<Step> {
     let step = |name, programs: &[&str], filter| filtered(graph, name, Tools, programs, filter);
-    let released = ["model", "programs", "hooks"].map(|package| graph.library(package));
     let mut programs = test_program_names(graph);
     programs.retain(|program| *program != "source");
 
@@ -222,9 +224,6 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .evidence(Evidence::PassedTests(10)),
         step("agreement", &["programs"], "--ignored agreement::few_")
             .evidence(Evidence::PassedTests(1)),
-        step("api", &["compatibility"], "--ignored --nocapture api::")
-            .reading(released.into_iter().fold(Inputs::default(), Inputs::union))
-            .part_of(&["semver"]),
         // Last in their lane, because they run what the other lanes build.
         step("engines", &["verification"], "--skip regressions")
             .reading(graph.library("model").union(graph.test_program("interleavings")))
@@ -325,7 +324,6 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("flaky-runners", "programs", "::long_runner_ _of_a_jvm_"),
         ignored("flaky-verdicts", "programs", "flaky::verdicts::"),
         ignored("agreement-all", "programs", "agreement::all_").part_of(&["agreement"]),
-        ignored("semver", "compatibility", "semver::"),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),
         ignored("tokio-newest", "compatibility", "newest_tokio::").never_cached(),

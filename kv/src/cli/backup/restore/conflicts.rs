@@ -34,9 +34,6 @@ pub fn find(
 ) -> Result<BTreeMap<Key, Outcome>> {
     let mut reader = ClusterReader::connect(connect, timeout)?;
     let mut conflicts = BTreeMap::new();
-    if !reader.has_conditional_writes {
-        return Ok(conflicts);
-    }
     for slots in BackupDir::all() {
         progress.show(&format_args!("looking for conflicts from slot {}", slots.start()));
         let mut versions = BTreeMap::new();

@@ -2,7 +2,7 @@
 //!
 //! Each record is written with its original version, so newer records in the cluster win and a restore is idempotent.
 //! `RECORDS RESTORE` replies OK even if the record lost to a newer one, so each key is read back to learn whether the
-//! record took effect. That needs only commands that every release has.
+//! record took effect.
 
 mod conflicts;
 mod report;
@@ -57,8 +57,8 @@ pub struct RestoreArgs {
     timeout: Duration,
     /// Write rejected records as new writes: those that predate purged tombstones, and those with a version in the
     /// future.
-    #[arg(long = "as-new-writes", alias = "anew")]
-    anew: bool,
+    #[arg(long)]
+    as_new_writes: bool,
     /// Bring back keys that were deleted after the backup, for example by FLUSHALL: write the backup's value as a new
     /// write if the key has no value. Newer values are kept.
     #[arg(long, conflicts_with = "overwrite")]
@@ -97,7 +97,7 @@ struct RingLimits {
 /// Restores a backup. Returns whether every value is restored, or is left out as the flags ask.
 pub fn run(args: &RestoreArgs) -> Result<bool> {
     let parts = BackupDir::open(&args.dir)?;
-    let RestoreArgs { anew: as_new_writes, undelete, overwrite, .. } = *args;
+    let RestoreArgs { as_new_writes, undelete, overwrite, .. } = *args;
     let prefers_backup = args.prefer == Some(Side::Backup);
     let policy = Policy { as_new_writes, undelete, overwrite, prefers_backup, has_waited: false };
     let mut restore = Restore { args, policy, connection: None, report: Report::new(args.verbose) };
@@ -136,7 +136,7 @@ pub fn run(args: &RestoreArgs) -> Result<bool> {
     progress.end();
     let prefers_cluster = args.prefer == Some(Side::Cluster);
     if args.node.json {
-        print_line(&restore.report.json(&cluster, as_new_writes))?;
+        print_line(&restore.report.json(&cluster))?;
     } else {
         print_line(&restore.report.text(prefers_cluster))?;
     }

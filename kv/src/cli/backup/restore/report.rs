@@ -114,12 +114,11 @@ impl Report {
         self.omissions.reasons().all(|outcome| prefers_cluster && SUPERSEDED.contains(outcome))
     }
 
-    pub fn json(&self, cluster: &str, as_new_writes: bool) -> Value {
+    pub fn json(&self, cluster: &str) -> Value {
         let accepted = [&RESTORED[..], &SUPERSEDED, &[Outcome::Expired]].concat();
         let records = |outcomes: &[Outcome]| sum(&self.records, outcomes);
         json!({
             "cluster": cluster,
-            "anew": as_new_writes,
             "records": records(&accepted),
             "values": sum(&self.values, &accepted),
             "too_late": records(&[Outcome::Rejected, Outcome::RejectedAndRewritten]),

@@ -304,7 +304,7 @@ impl<'a> Forecast<'a> {
     fn limit_of(&self, id: NodeId, ring: &Ring) -> u64 {
         let MemoryUse { limits, joiner_limits, default_limit, .. } = self.memory;
         let requested = || joiner_limits.get(&ring.members()[&id].instance);
-        // A process of an earlier release requests to join without its limit.
+        // A joiner that has named no limit has none.
         let assumed = if self.ring.has(id) { *default_limit } else { 0 };
         limits.get(&id).or_else(requested).copied().unwrap_or(assumed)
     }

@@ -177,9 +177,8 @@ fn nearly_full_cluster_can_grow_and_replace_a_member_with_nodes_of_the_same_size
         assert!(fits("new:1", 97));
         assert!(fits("node2:1", 97));
 
-        // A replacement may hold what its predecessor did, unless its limit is lower. In the plain ring it would hold more:
-        // a further slot for each token.
-        assert_eq!(fits("node2:1", 105), ring.is_extended());
+        // A replacement may hold what its predecessor did, unless its limit is lower.
+        assert!(fits("node2:1", 105));
         let mut memory = without(filled(&ring, 105), &[2]);
         memory.joiner_limits.insert(99, memory.default_limit - 1);
         let next = joining(&ring, "node2:1", placement.clone());

@@ -3,10 +3,8 @@
 //! No data then moves between the other members, so the change waits for none of them. That matters when several
 //! members of one zone are lost.
 //!
-//! The two members cannot have the same tokens, because a ring's tokens are distinct. In an extended ring, the joiner
-//! gets its predecessor's as a target, which counts only on the new side. Any other ring must stay readable by earlier
-//! releases. There the joiner's tokens are one slot further on, which gives it those slots too, and changes nothing
-//! else.
+//! The two members cannot have the same tokens, because a ring's tokens are distinct. The joiner gets its predecessor's as a
+//! target, which counts only on the new side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,29 +60,17 @@ impl Ring {
         let id = self.value.next_id;
         let mut members = self.members().clone();
         let mut sections = self.value.sections.clone();
-        let mut occupied: BTreeSet<Slot> =
+        let occupied: BTreeSet<Slot> =
             members.values().flat_map(|member| member.tokens.iter().copied()).collect();
         let inherited = match self.target_of(predecessor) {
             Some((_, tokens)) => tokens.to_vec(),
             None => members[&predecessor].tokens.clone(),
         };
 
-        let mut tokens = Vec::new();
-        if self.is_extended() {
-            sections.placements.insert(id, placement.clone());
-            sections.targets.insert(id, (placement.clone(), inherited));
-        } else {
-            for Slot(token) in inherited {
-                let neighbors =
-                    [(token + 1) % self.size(), token.checked_sub(1).unwrap_or(self.size() - 1)];
-                tokens.extend(neighbors.into_iter().map(Slot).find(|slot| occupied.insert(*slot)));
-            }
-            tokens.sort_unstable();
-        }
+        sections.placements.insert(id, placement.clone());
+        sections.targets.insert(id, (placement.clone(), inherited));
         // Every member needs a token, even if a target overrides it.
-        if tokens.is_empty() {
-            tokens.push((0..self.size()).map(Slot).find(|slot| !occupied.contains(slot))?);
-        }
+        let tokens = vec![(0..self.size()).map(Slot).find(|slot| !occupied.contains(slot))?];
 
         // Under another name, the address may be that of several members.
         for (other, member) in &mut members {

@@ -45,14 +45,11 @@ fn replacement_takes_the_slots_zone_and_weight_of_its_predecessor() {
 }
 
 #[test]
-fn replacement_in_a_plain_ring_moves_nothing_between_the_others_and_keeps_the_format() {
+fn replacement_in_a_plain_ring_moves_nothing_between_the_others() {
     let ring = plain(7, RING_SIZE);
     let joint = replacing(&ring, 5, 99).unwrap();
     assert_eq!(joint.reporters(), [NodeId(8)].into());
-    assert!(!joint.is_extended());
-
-    let extra_slots = joint.shares()[&NodeId(8)] - ring.shares()[&NodeId(5)];
-    assert!(extra_slots <= ring.members()[&NodeId(5)].tokens.len());
+    assert_eq!(replicas(&completed(&joint), 0, 0), replicas(&ring, 5, 8));
 }
 
 #[test]

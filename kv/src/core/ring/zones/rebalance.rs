@@ -82,7 +82,7 @@ impl Ring {
     }
 
     /// Returns whether any member has a zone, or a weight other than the default.
-    pub(crate) fn has_placements(&self) -> bool {
+    pub fn has_placements(&self) -> bool {
         !self.value.sections.placements.is_empty()
     }
 
@@ -91,9 +91,9 @@ impl Ring {
         self.value.sections.targets.keys().any(|id| self.members()[id].state.is_old())
     }
 
-    /// Returns whether the ring has ever had zones, weights, a rebalance or raised limits. Releases up to 0.1.1 reject
-    /// it.
-    pub fn is_extended(&self) -> bool {
+    /// Returns whether the limits may differ from those of the first ring. They cannot before a change has needed sections,
+    /// which the encoding keeps from then on.
+    pub fn may_have_raised_limits(&self) -> bool {
         self.value.policy.has(Feature::Sections)
     }
 

@@ -255,7 +255,7 @@ fn rebalance_keeps_the_old_replicas_until_it_completes_or_is_cancelled() {
     }
 
     assert!(!cancelled.has_zones());
-    assert!(cancelled.is_extended());
+    assert!(cancelled.may_have_raised_limits());
     assert!(!joint.reporters().is_empty());
 
     let mut shortcut = done.value.clone();
@@ -288,7 +288,7 @@ fn rebalance_and_join_refuse_a_member_without_a_zone() {
         None
     );
     assert!(
-        !joining(&plain(3, 3, 64), placement(0, 1)).is_extended(),
+        !joining(&plain(3, 3, 64), placement(0, 1)).may_have_raised_limits(),
         "a ring without zones ignores the joiner's"
     );
 }
@@ -331,7 +331,7 @@ fn limits_only_rise_and_keep_the_cluster_id() {
     let raised = ring.with_raised_limits(limits).unwrap().unwrap();
 
     assert!(ring.may_be_followed_by(&raised));
-    assert!(raised.is_extended());
+    assert!(raised.may_have_raised_limits());
     assert!(!raised.is_joint());
     assert_eq!(
         (raised.cluster(), raised.limits(), raised.members()),

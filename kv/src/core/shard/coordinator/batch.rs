@@ -8,8 +8,8 @@
 //! responded, the write gets its version, and goes on in a batch of writes under a new operation id.
 
 use crate::core::{
-    compat::MessageTag,
     env::{Counter, Env, Event, Reply, Request},
+    message::MessageTag,
     message::{
         Body,
         batch::{

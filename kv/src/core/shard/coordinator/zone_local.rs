@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{batch::PEER_ROTATION, get::first_choice};
 use crate::core::{
-    compat::MessageTag,
     env::{Env, Event},
+    message::MessageTag,
     message::{
         Body,
         batch::{BatchHeader, BatchItem, indices},

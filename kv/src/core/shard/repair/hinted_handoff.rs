@@ -306,7 +306,7 @@ impl Shard {
             for key in &keys {
                 self.hints.remove(owner, key);
             }
-            env.persist(Entry::hints_dropped(owner, keys));
+            env.persist(Entry::HintsDropped(owner, keys));
         }
     }
 

@@ -2,8 +2,8 @@
 //! records, and acknowledges them together.
 
 use crate::core::{
-    compat::{MessageTag, Payload},
     env::{Counter, Env},
+    message::MessageTag,
     message::{
         Body, Message,
         batch::{BatchAck, BatchItem, Fetched, ItemRequest, fits_in_batch},
@@ -32,7 +32,7 @@ impl Shard {
         // Decode all messages first, so that the cache misses of their records overlap.
         let mut items: Vec<ReceivedItem<'_>> = Vec::new();
         for (number, (_, message)) in messages.iter().enumerate() {
-            let Payload::Batch(batch) = message.body.payload() else { continue };
+            let Body::Batch(batch) = &message.body else { continue };
             let Some((header, all)) = batch.decode() else { continue };
             if message.epoch != self.ring.epoch() {
                 env.note(if message.epoch > self.ring.epoch() {

@@ -77,7 +77,7 @@ fn hint_repairs_returning_replica_without_anti_entropy() {
     world.step(1, Input::Timer(ShardTimer::Hint));
     world.deliver_all();
     assert_eq!((hints(&world, 1), world.held(3).as_deref()), ((0, 0), Some("v")));
-    assert!(matches!(world.effects.entries.last(), Some(Entry::HintsOver(NodeId(3), _))));
+    assert!(matches!(world.effects.entries.last(), Some(Entry::HintsDropped(NodeId(3), _))));
 }
 
 #[test]

@@ -218,12 +218,12 @@ impl World {
                 Input::KeyRequest(from, slot, Message { epoch, body })
             }
             Body::Shard(body) => Input::Message(from, Message { epoch, body }),
-            Body::Gossip(_) => {
-                let messages = [(from, Message { epoch, body })];
-                return self.run(node, |shard, env| shard.handle_batches(&messages, env));
-            }
             Body::Topology(_) => {
                 panic!("a shard sent a non-shard message: {body}")
+            }
+            _ => {
+                let messages = [(from, Message { epoch, body })];
+                return self.run(node, |shard, env| shard.handle_batches(&messages, env));
             }
         };
         self.step(node, input);

@@ -12,8 +12,8 @@ use crate::{
         command::{Command, Transaction, value_query::ValueQuery},
         error::{CommandError, excerpt, integer},
         table::{
-            CommandDef,
-            spec::CommandId,
+            spec::CommandSpec,
+            verb::CommandId,
             verb::{UpdateVerb, Verb},
         },
         ttl::{Expiry, Unit, capped},
@@ -42,7 +42,7 @@ struct Parser<'a> {
 impl Statement {
     /// Parses a command, whose arguments satisfy its arity.
     pub(crate) fn parse(
-        spec: &CommandDef,
+        spec: &CommandSpec,
         args: Args<'_>,
         limits: &Limits,
         now: &dyn Fn() -> Timestamp,

@@ -34,7 +34,7 @@ use crate::{
         table::verb::AdminVerb,
     },
     server::{
-        cluster::{capacity, handshake::WITH_CONDITIONAL_WRITES, join::evict_if_admitted},
+        cluster::{capacity, join::evict_if_admitted},
         config::settings::NOT_A_MEMBER_YET,
         state::Server,
     },
@@ -74,17 +74,6 @@ pub enum RingError {
     /// A forced eviction names the node that received it.
     #[error("{0} received this command, so it is not lost; connect to a member that will remain")]
     EvictsSelf(NodeId),
-    /// A member may not support conditional writes.
-    #[error(
-        "{0} is not connected, or runs an earlier release; upgrade and start every member first"
-    )]
-    NotUpgraded(NodeId),
-    /// The settings do not allow conditional writes.
-    #[error("{0}; nothing was changed")]
-    Unsuitable(&'static str),
-    /// A membership change is in progress.
-    #[error("a membership change is in progress; retry when it has completed")]
-    Changing,
     /// A rebalance or a change of limits was rejected.
     #[error("{0}; nothing was changed")]
     Reconfigure(#[from] ReconfigureError),
@@ -223,32 +212,13 @@ fn check_is_member(server: &Server, ring: &Ring) -> Result<(), RingError> {
     Err(RingError::NotMember { me, other: other.map(str::to_string) })
 }
 
-/// Runs `RING UPGRADE`, which proposes to enable conditional writes.
+/// Runs `RING UPGRADE`. It has nothing to propose, because [the members do that](crate::server::cluster::migration).
 ///
 /// # Errors
 ///
-/// The command was rejected, and nothing was changed.
+/// This node is not a member.
 pub fn upgrade(server: &Server) -> Result<(), RingError> {
-    let ring = server.node.ring();
-    check_is_member(server, &ring)?;
-    if ring.has_conditional_writes() {
-        return Ok(());
-    }
-
-    // A member whose version is unknown counts as old, because `None` is less than any version.
-    let is_old = |id: &&NodeId| {
-        **id != server.node.id() && server.links.version(**id) < Some(WITH_CONDITIONAL_WRITES)
-    };
-    if let Some(old) = ring.members().keys().find(is_old) {
-        return Err(RingError::NotUpgraded(*old));
-    }
-    server.check_gc_grace().map_err(RingError::Unsuitable)?;
-    if ring.is_joint() {
-        return Err(RingError::Changing);
-    }
-
-    server.node.enable_conditional_writes();
-    Ok(())
+    check_is_member(server, &server.node.ring())
 }
 
 /// Runs `RING REBALANCE`, and returns its plan as JSON.

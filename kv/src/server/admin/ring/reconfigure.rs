@@ -19,7 +19,7 @@ use crate::{
     server::{
         cluster::{
             capacity,
-            zones::{self, NotUpgraded},
+            zones::{self, Disconnected},
         },
         config::{ring_settings::min_client_memory, settings::STILL_DROPPING_SLOTS},
         state::Server,
@@ -34,7 +34,7 @@ pub enum ReconfigureError {
     NotAllowed(#[from] ReconfigurationError),
     /// Some members have not reported their profiles.
     #[error(transparent)]
-    NotUpgraded(#[from] NotUpgraded),
+    Disconnected(#[from] Disconnected),
     /// A member lacks the memory for its peak.
     #[error("{reason}; {advice}, or use --force")]
     NoRoom { reason: String, advice: String },

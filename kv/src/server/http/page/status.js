@@ -25,7 +25,7 @@
  * @property {number} share
  * @property {string | null} zone
  * @property {number} weight
- * @property {Vitals | null} vitals Null if the member is unreachable or runs an older release.
+ * @property {Vitals | null} vitals Null if the member is unreachable.
  *
  * @typedef {object} Ring
  * @property {string} cluster

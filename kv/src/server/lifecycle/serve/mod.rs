@@ -25,8 +25,8 @@ use crate::{
     server::{
         admin::{health, info, vitals},
         cluster::{
-            advertise, bootstrap, capacity, clock_skew, join::Candidate, joiner, relocation,
-            transport, zones,
+            advertise, bootstrap, capacity, clock_skew, join::Candidate, joiner, migration,
+            relocation, transport, zones,
         },
         config::fatal::FatalError,
         config::{
@@ -192,7 +192,7 @@ async fn run_memberships(
     let mut cluster = if plan.salvaged.count() > 0 { plan.salvaged.cluster } else { None };
 
     // A process with an identity but no journal is about to bootstrap a cluster.
-    if let Some(identity) = &mut plan.next_identity
+    if let Some(identity) = &plan.next_identity
         && plan.open_journal.is_none()
     {
         let security = &process.security;
@@ -200,7 +200,7 @@ async fn run_memberships(
         let forming = Some(identity.ring.cluster());
         tokio::select! {
             biased;
-            checked = bootstrap::check(&auth, settings, identity, &plan.salvaged.records) => checked?,
+            checked = bootstrap::check(&auth, identity, &plan.salvaged.records) => checked?,
             never = outsider::answer_peers(security, &peer_listener, forming) => match never {},
             () = &mut stop => return Ok(Ended::Drained),
         }
@@ -377,6 +377,7 @@ fn spawn_tasks(server: &Arc<Server>, timers: Arc<Timers>, peer_listener: Arc<Tcp
     server.spawn(transport::manage(server.clone()));
     server.spawn(advertise::announce(server.clone()));
     server.spawn(relocation::run(server.clone()));
+    server.spawn(migration::enable_conditional_writes(server.clone()));
 
     zones::warn_about_ignored_options(server);
     server.spawn(zones::assign_initial(server.clone()));

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     core::ring::ClusterId,
     server::{
-        cluster::handshake,
+        cluster::handshake::{self, Request},
         net::{
             accept::accept_peer,
             framing::{HANDSHAKE_TIMEOUT, write_frame},
@@ -17,7 +17,7 @@ use crate::{
         platform::{JoinSet, TcpListener, TcpStream},
         state::security::Security,
     },
-    wire::{Purpose, Refusal, Welcome},
+    wire::{Refusal, Welcome},
 };
 
 /// Maximum number of handshakes being answered at a time.
@@ -51,11 +51,11 @@ pub async fn answer_peers(
 /// cluster.
 async fn answer_peer(auth: PeerAuth, socket: TcpStream, forming: Option<ClusterId>) {
     let Ok(Some(mut peer)) = accept_peer(&auth, socket).await else { return };
-    let purpose = handshake::decode_greeting(&peer.request).map(|request| request.purpose);
+    let request = handshake::decode_greeting(&peer.request);
 
-    let reply = match (purpose, forming) {
-        (Ok(Purpose::Form(theirs)), Some(ours)) if theirs == ours => Welcome::Wait,
-        (Ok(Purpose::Form(_)), Some(ours)) => Welcome::Refused(Refusal::Cluster(ours)),
+    let reply = match (request, forming) {
+        (Ok(Request::Form(theirs)), Some(ours)) if theirs == ours => Welcome::Wait,
+        (Ok(Request::Form(_)), Some(ours)) => Welcome::Refused(Refusal::Cluster(ours)),
         _ => Welcome::Refused(Refusal::NotAMember),
     };
     let _ = timeout(HANDSHAKE_TIMEOUT, write_frame(&mut peer.stream, &reply)).await;

@@ -21,7 +21,7 @@ use crate::{
         acl::Denial,
         codec::{args::Args, reply},
         error::excerpt,
-        table::{CommandDef, Search, spec::CommandId, verb::Verb},
+        table::{Lookup, spec::CommandSpec, verb::CommandId, verb::Verb},
     },
     server::{
         config::tls_options::TlsMode,
@@ -116,12 +116,12 @@ impl Session {
     /// Rejects a command that the connection may not run, and returns whether it did. As in Redis, the parser's errors
     /// for an unknown command and a wrong number of arguments come first.
     pub(super) fn deny(&mut self, args: Args<'_>) -> bool {
-        let command = match CommandDef::search(args.get(0), args.from(1)) {
-            Search::Found(command) if command.takes_count(args.len()) => Some(command),
+        let command = match CommandSpec::lookup(args.get(0), args.from(1)) {
+            Lookup::Entry(command) if command.takes_count(args.len()) => Some(command),
             // `<command> HELP` has no definition, but still needs a login.
-            Search::NoSubcommand(_) if args.get(1).eq_ignore_ascii_case(b"HELP") => None,
+            Lookup::NoSubcommand(_) if args.get(1).eq_ignore_ascii_case(b"HELP") => None,
             // The parser reports these errors.
-            Search::Found(_) | Search::NoSubcommand(_) | Search::Unknown => return false,
+            Lookup::Entry(_) | Lookup::NoSubcommand(_) | Lookup::Nothing => return false,
         };
         // Commands such as AUTH must be able to run before a login.
         if command.is_some_and(|command| command.flags.contains(&"no_auth")) {
@@ -147,7 +147,7 @@ impl Session {
     }
 
     /// Replies with a denial. A denied EXEC also discards its transaction.
-    fn refuse_denied(&mut self, command: Option<&CommandDef>, denial: &dyn Display) {
+    fn refuse_denied(&mut self, command: Option<&CommandSpec>, denial: &dyn Display) {
         if command.is_some_and(|command| command.verb == Verb::Basic(CommandId::Exec)) {
             return self.refuse_exec(denial);
         }

@@ -33,7 +33,7 @@ use crate::{
             statement::{Statement, StatementError},
         },
         error::{CommandError, excerpt},
-        table::{CommandDef, spec::CommandId, verb::Verb},
+        table::{spec::CommandSpec, verb::CommandId, verb::Verb},
     },
     server::admin::health::LOADING,
 };
@@ -63,7 +63,7 @@ fn wait_if(must_wait: bool) -> Started {
 impl Session {
     /// Returns whether this module runs a command, whose arguments satisfy its arity.
     #[inline]
-    pub(super) fn is_conditional(&self, spec: &CommandDef, args: Args<'_>) -> bool {
+    pub(super) fn is_conditional(&self, spec: &CommandSpec, args: Args<'_>) -> bool {
         match spec.verb {
             // These run at once even inside MULTI.
             Verb::Basic(
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Runs or rejects a command for which [`Self::is_conditional`] holds. Returns false if it must wait.
-    pub(super) fn start_conditional(&mut self, spec: &'static CommandDef, args: Args<'_>) -> bool {
+    pub(super) fn start_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> bool {
         let reply_mode = self.reply_mode;
         self.apply_reply_mode();
 
@@ -105,7 +105,7 @@ impl Session {
     }
 
     /// Checks that the connection and the cluster allow a command, and passes it to its handler.
-    fn run_conditional(&mut self, spec: &'static CommandDef, args: Args<'_>) -> Started {
+    fn run_conditional(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> Started {
         // A connection beyond the client limit may not access data.
         if self.admission == Admission::Operator {
             self.refuse_connection();
@@ -136,7 +136,7 @@ impl Session {
     /// Parses a command under the node's limits. Relative expiry times count from now.
     fn parse_statement(
         &self,
-        spec: &CommandDef,
+        spec: &CommandSpec,
         args: Args<'_>,
     ) -> Result<Statement, StatementError> {
         let handle = self.handle.as_ref().expect("admission requires a serving node");
@@ -157,7 +157,7 @@ impl Session {
     }
 
     /// Runs a command on one key.
-    fn update(&mut self, spec: &CommandDef, args: Args<'_>) -> Started {
+    fn update(&mut self, spec: &CommandSpec, args: Args<'_>) -> Started {
         let statement = self.parse_statement(spec, args)?;
         self.check_memory(&statement)?;
         let Statement::Single(part) = statement else {

@@ -32,7 +32,7 @@ use crate::{
         },
         command::statement::{Statement, Values},
         error::excerpt,
-        table::{CommandDef, Search, unsupported},
+        table::{Lookup, spec::CommandSpec, unsupported},
     },
     server::{
         platform::{on_script_thread, run_script, script_clock},
@@ -399,16 +399,16 @@ fn reply_after_write(encoded: Vec<u8>) -> Vec<u8> {
 }
 
 /// Looks up a command of a script.
-fn look_up(args: Args<'_>) -> Result<&'static CommandDef, String> {
-    match CommandDef::search(args.get(0), args.from(1)) {
-        Search::Found(spec) if spec.takes_count(args.len()) => Ok(spec),
-        Search::Found(_) => {
+fn look_up(args: Args<'_>) -> Result<&'static CommandSpec, String> {
+    match CommandSpec::lookup(args.get(0), args.from(1)) {
+        Lookup::Entry(spec) if spec.takes_count(args.len()) => Ok(spec),
+        Lookup::Entry(_) => {
             Err("ERR Wrong number of args calling Redis command from script".into())
         }
-        Search::NoSubcommand(spec) => {
+        Lookup::NoSubcommand(spec) => {
             Err(format!("{UNKNOWN_COMMAND}: '{}|{}'", spec.name, excerpt(args.get(1))))
         }
-        Search::Unknown => {
+        Lookup::Nothing => {
             let name = excerpt(args.get(0));
             Err(match unsupported::why(args.get(0)) {
                 Some(reason) => format!("{UNKNOWN_COMMAND}: '{name}' is not supported: {reason}"),
@@ -423,7 +423,7 @@ fn check_command(
     server: &Server,
     call: &ScriptCall,
     args: Args<'_>,
-) -> Result<&'static CommandDef, String> {
+) -> Result<&'static CommandSpec, String> {
     let spec = look_up(args)?;
     if spec.flags.contains(&"noscript") {
         return Err("ERR This Redis command is not allowed from script".into());

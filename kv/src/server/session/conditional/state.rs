@@ -8,7 +8,7 @@ use crate::{
         env::Reply,
         types::{Key, Value},
     },
-    resp::{acl::User, codec::args::OwnedArgs, table::CommandDef},
+    resp::{acl::User, codec::args::OwnedArgs, table::spec::CommandSpec},
 };
 
 /// The state between MULTI and EXEC.
@@ -17,7 +17,7 @@ pub struct MultiState {
     /// A command in the block was rejected, so EXEC fails.
     pub is_aborted: bool,
     /// The definition and the words of each queued command. EXEC parses them again, so that expiry times count from then.
-    pub(super) commands: Vec<(&'static CommandDef, OwnedArgs)>,
+    pub(super) commands: Vec<(&'static CommandSpec, OwnedArgs)>,
     /// The weight of each key's operations: their size in bytes, plus a share for the work of slow ones.
     pub(super) weights: BTreeMap<Key, usize>,
     /// The bytes by which the operations can lengthen a value.

@@ -33,7 +33,7 @@ use crate::{
             statement::{KeyOperation, Statement, StatementError},
         },
         error::CommandError,
-        table::CommandDef,
+        table::spec::CommandSpec,
     },
     server::session::{
         Session,
@@ -118,7 +118,11 @@ impl Session {
     }
 
     /// Parses a command of a block. As in Redis, an invalid argument fails only its own command.
-    fn parse_queued(&self, spec: &CommandDef, args: Args<'_>) -> Result<Statement, StatementError> {
+    fn parse_queued(
+        &self,
+        spec: &CommandSpec,
+        args: Args<'_>,
+    ) -> Result<Statement, StatementError> {
         match self.parse_statement(spec, args) {
             Err(error) if is_invalid_argument(&error) && spec.keys.is_some() => {
                 let mut bytes = Vec::new();
@@ -130,7 +134,7 @@ impl Session {
     }
 
     /// Checks a command inside MULTI, and adds it to the block.
-    pub(super) fn queue(&mut self, spec: &'static CommandDef, args: Args<'_>) -> Started {
+    pub(super) fn queue(&mut self, spec: &'static CommandSpec, args: Args<'_>) -> Started {
         let statement = self.parse_queued(spec, args)?;
         self.check_memory(&statement)?;
         self.add_to_block(spec, args, &statement)?;
@@ -142,7 +146,7 @@ impl Session {
     /// Adds a command to the open block, if that stays within its limits. An aborted block stores nothing more.
     fn add_to_block(
         &mut self,
-        spec: &'static CommandDef,
+        spec: &'static CommandSpec,
         args: Args<'_>,
         statement: &Statement,
     ) -> Result<(), String> {

@@ -518,13 +518,13 @@ mod tests {
         use crate::resp::{
             codec::args::OwnedArgs,
             command::statement::Statement,
-            table::{CommandDef, Search},
+            table::{Lookup, spec::CommandSpec},
         };
 
         let old = Limits { key: 9, value: 4 };
         let new = Limits { key: 9, value: 8 };
         let words = OwnedArgs::new(["APPEND", "k", "cd"]);
-        let Search::Found(spec) = CommandDef::search(b"APPEND", std::iter::empty()) else {
+        let Lookup::Entry(spec) = CommandSpec::lookup(b"APPEND", std::iter::empty()) else {
             panic!("APPEND is a command")
         };
 

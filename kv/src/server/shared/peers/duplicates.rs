@@ -64,17 +64,14 @@ impl Claimants {
         !self.unverified.is_empty()
     }
 
-    /// Records that a process answered at the member's address. `None` means that it speaks protocol 16, which has no
-    /// lineage. `before` is what [`Self::claims`] returned when the dial began.
-    pub fn answered(&mut self, process: Option<&Lineage>, before: Claims) -> Result<(), Fenced> {
-        if let Some(process) = process {
-            self.check(process)?;
-        }
+    /// Records that a process answered at the member's address. `before` is what [`Self::claims`] returned when the dial
+    /// began.
+    pub fn answered(&mut self, process: &Lineage, before: Claims) -> Result<(), Fenced> {
+        self.check(process)?;
 
         // Another process that connected during the dial may be a successor, so its claim stays open.
         let Claims(decided) = before;
-        let answerer = process.map(Lineage::boot);
-        let is_other = |claim: &BootId| Some(*claim) != answerer;
+        let is_other = |claim: &BootId| *claim != process.boot();
         self.unverified.retain(|claim| !decided.contains(claim) && is_other(claim));
 
         // Rule 2: the process that answered supersedes all that were known before the dial.
@@ -83,9 +80,7 @@ impl Claimants {
             remember(&mut self.superseded, other);
         }
 
-        if let Some(process) = process {
-            self.current = Some(process.clone());
-        }
+        self.current = Some(process.clone());
         Ok(())
     }
 
@@ -135,7 +130,7 @@ mod tests {
     use super::*;
 
     fn dial(claimants: &mut Claimants, process: &Lineage) -> Result<(), Fenced> {
-        claimants.answered(Some(process), claimants.claims())
+        claimants.answered(process, claimants.claims())
     }
 
     fn linked_to(process: &Lineage) -> Claimants {
@@ -180,18 +175,10 @@ mod tests {
 
         let before = claimants.claims();
         claimants.claim(&restarted).unwrap();
-        claimants.answered(Some(&dead), before).unwrap();
+        claimants.answered(&dead, before).unwrap();
         assert!(claimants.has_claims(), "the address is dialed again");
 
         assert_eq!(dial(&mut claimants, &restarted), Ok(()));
         assert_eq!(claimants.check(&restarted), Ok(()));
-    }
-
-    #[test]
-    fn rollback_to_protocol_16_and_a_second_upgrade_are_restarts() {
-        let upgraded = Lineage::first();
-        let mut claimants = linked_to(&upgraded);
-        claimants.answered(None, claimants.claims()).unwrap();
-        assert_eq!(claimants.claim(&upgraded.next()), Ok(()));
     }
 }

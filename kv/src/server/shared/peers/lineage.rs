@@ -12,7 +12,7 @@ pub const MAX_STARTS: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(u64);
 
-/// The starts that led to a running process. Part of peer protocol 17.
+/// The starts that led to a running process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The first start. Lineages with different origins cannot be compared.

@@ -258,17 +258,11 @@ impl Links {
     }
 
     /// Records a new status of a connected peer.
-    pub fn reported(
-        &self,
-        peer: NodeId,
-        status: Status,
-        vitals: Option<Vitals>,
-        has_other_gc_grace: bool,
-    ) {
+    pub fn reported(&self, peer: NodeId, status: Status, vitals: Vitals, has_other_gc_grace: bool) {
         self.update(|inner| {
             if let Some(link) = inner.connected.get_mut(&peer) {
                 link.status = status;
-                link.vitals = vitals;
+                link.vitals = Some(vitals);
                 link.has_other_gc_grace = has_other_gc_grace;
             }
         });
@@ -310,7 +304,7 @@ impl Links {
         self.inner.lock().connected.get(&peer).map(|link| link.status)
     }
 
-    /// Returns the last vitals of a peer, if the link to it is up and it reports them.
+    /// Returns the last vitals of a peer, if the link to it is up and it has reported them.
     pub fn vitals(&self, peer: NodeId) -> Option<Vitals> {
         self.inner.lock().connected.get(&peer)?.vitals
     }
@@ -324,7 +318,7 @@ impl Links {
         });
     }
 
-    /// Returns the options of a peer, if the link to it is up and it reports them.
+    /// Returns the options of a peer, if the link to it is up and it has reported them.
     pub fn profile(&self, peer: NodeId) -> Option<Profile> {
         self.inner.lock().connected.get(&peer)?.profile.clone()
     }
@@ -446,7 +440,7 @@ impl Links {
         &self,
         peer: NodeId,
         instance: u64,
-        lineage: Option<&Lineage>,
+        lineage: &Lineage,
         before: Claims,
     ) -> Result<(), Fenced> {
         self.inner.lock().processes_of(peer, instance).claimants.answered(lineage, before)
@@ -454,14 +448,10 @@ impl Links {
 
     /// Records where clients reach a member, once its process is known to be the one at the member's address. A
     /// duplicate's address must not get into the ring. Returns whether it was recorded.
-    pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: Option<&Lineage>) -> bool {
+    pub fn learn_client(&self, ring: &Ring, hello: &Hello, lineage: &Lineage) -> bool {
         let mut inner = self.inner.lock();
         let processes = inner.processes.get(&hello.from);
-        let is_verified = match lineage {
-            Some(lineage) => processes.is_some_and(|known| known.claimants.is_verified(lineage)),
-            // Protocol 16 has no lineage to verify.
-            None => true,
-        };
+        let is_verified = processes.is_some_and(|known| known.claimants.is_verified(lineage));
         if !is_verified || !ring.members().contains_key(&hello.from) {
             return false;
         }

@@ -1,10 +1,10 @@
 //! The lock of a data directory, and the alarm for a directory that is lost while it is locked.
 //!
-//! A process locks both the file `lock`, which is all that earlier releases check, and the directory itself, which
+//! A process locks both the file `lock`, which is all that NFS can lock, and the directory itself, which
 //! stays locked if an operator removes that file.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     io::{self, ErrorKind},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
@@ -16,9 +16,7 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::{
-    journal::directory::is_at,
-    node::sync::ordered::OrderedMutex,
-    server::platform::{list_proc, read_proc, watch},
+    journal::directory::is_at, node::sync::ordered::OrderedMutex, server::platform::watch,
 };
 
 /// The name of the lock file.
@@ -73,10 +71,6 @@ impl DirLock {
         // Other errors mean that the file system cannot lock directories, as on NFS. The lock file remains.
         if let Err(busy @ TryLockError::WouldBlock) = try_lock(&directory) {
             return Err(busy.into());
-        }
-        // A node of an earlier release may still run here, with a lock file that has been removed.
-        if !path.join(LOCK).exists() && removed_lock_is_held(path) {
-            return Err(ErrorKind::WouldBlock.into());
         }
 
         let file = OrderedMutex::new(lock_file(path)?);
@@ -153,42 +147,13 @@ fn try_lock(file: &File) -> Result<(), TryLockError> {
     file.try_lock()
 }
 
-/// Returns whether a process still holds a lock file that was removed from this directory, as a node of a release that
-/// does not lock the directory itself would. Best effort: it sees only the processes that `/proc` shows to this user.
-fn removed_lock_is_held(directory: &Path) -> bool {
-    let is_empty = fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
-    let Ok(directory) = directory.canonicalize() else { return false };
-    // An empty directory has no journal to protect.
-    if is_empty {
-        return false;
-    }
-
-    // This is how `/proc` shows the target of a descriptor whose file was removed.
-    let removed = directory.join(format!("{LOCK} (deleted)"));
-    let locks = read_proc("locks");
-    locks.lines().filter_map(flock_holder).any(|pid| has_open(pid, &removed))
-}
-
-/// Returns the pid in a line of `/proc/locks` of the form `1: FLOCK ADVISORY WRITE pid device:inode 0 EOF`.
-fn flock_holder(line: &str) -> Option<u32> {
-    if !line.contains(" FLOCK ") {
-        return None;
-    }
-    let pid = line.split_whitespace().nth(4)?;
-    pid.parse().ok()
-}
-
-/// Returns whether a process has a descriptor of this file.
-fn has_open(pid: u32, file: &Path) -> bool {
-    let descriptors = list_proc(&format!("{pid}/fd")).unwrap_or_default();
-    descriptors.iter().any(|fd| fs::read_link(fd).is_ok_and(|target| target == file))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
-    /// Locks a directory as an earlier release does.
+    /// Locks a directory as a process does on NFS.
     fn lock_file_only(directory: &Path) -> Option<File> {
         let file = File::create(directory.join(LOCK)).unwrap();
         file.try_lock().is_ok().then_some(file)
@@ -199,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_excludes_both_releases_after_its_file_is_removed() {
+    fn lock_excludes_others_after_its_file_is_removed() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path();
         let lock = DirLock::acquire(path).unwrap();
@@ -218,27 +183,11 @@ mod tests {
     }
 
     #[test]
-    fn earlier_release_excludes_this_one_after_its_file_is_removed() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path();
-        fs::create_dir(path.join("member-0001")).unwrap();
-        let earlier = lock_file_only(path).unwrap();
-        assert!(is_busy(path));
-        assert!(is_in_use(path));
-
-        fs::remove_file(path.join(LOCK)).unwrap();
-        assert!(is_busy(path));
-
-        drop(earlier);
-        assert!(!is_busy(path));
-    }
-
-    #[test]
     fn renewal_fails_once_another_process_holds_the_new_file() {
         let directory = tempfile::tempdir().unwrap();
         let lock = DirLock::acquire(directory.path()).unwrap();
         fs::remove_file(directory.path().join(LOCK)).unwrap();
-        let _earlier = lock_file_only(directory.path()).unwrap();
+        let _other = lock_file_only(directory.path()).unwrap();
         assert!(!lock.renew());
     }
 }

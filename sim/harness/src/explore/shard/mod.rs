@@ -207,5 +207,3 @@ fn add(total: &mut SweepResult, part: SweepResult) {
     total.cpu += cpu;
     total.wall = total.wall.max(wall);
 }
-
-released_names!(shard);

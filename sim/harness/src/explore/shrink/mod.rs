@@ -117,5 +117,3 @@ where
     shrinker.merge_clients();
     Some(shrinker.best)
 }
-
-released_names!(shrink);

@@ -493,5 +493,3 @@ fn check_link(link: &Link) -> Validation {
     range_us("a link's latency_us", link.latency_us)?;
     thousandths("a link's", link.loss, link.duplicate, link.reorder)
 }
-
-released_names!(scenario);

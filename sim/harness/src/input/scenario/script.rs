@@ -89,5 +89,3 @@ pub enum ScriptError {
     #[error("the script has ended")]
     Over,
 }
-
-released_names!(scenario::script);

@@ -88,5 +88,3 @@ pub(crate) fn thousandths(owner: &str, loss: u32, duplicate: u32, reorder: u32) 
     }
     Ok(())
 }
-
-released_names!(scenario::validation);

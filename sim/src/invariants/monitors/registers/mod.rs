@@ -11,7 +11,6 @@ mod retention;
 
 use harness::low_level::monitor::{Agreement, Monotonic};
 use kv::core::{
-    compat::JournalItem,
     conditional::Command,
     env::Entry,
     message::{Body, KeyRequest, Message},
@@ -127,7 +126,7 @@ impl Registers {
     /// Checks a journal entry that stores a result or changes a register.
     pub(super) fn appended(&mut self, cx: Context<'_>, entry: &Entry) -> Checked {
         // An undecided result is legal only if the node has computed it as the slot's single replica.
-        if let JournalItem::Record(key, record) = entry.item()
+        if let Entry::Record(key, record) = entry
             && !self.may_be_stored(key, record)
         {
             contents::check_direct(cx, key, record)?;

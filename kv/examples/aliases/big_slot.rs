@@ -1,7 +1,0 @@
-//! Alias for `--example bench -- hot-slot`.
-
-mod forward;
-
-fn main() -> std::io::Result<()> {
-    forward::to("hot-slot")
-}

@@ -1,7 +1,0 @@
-//! Alias for `--example bench -- shard-steps`.
-
-mod forward;
-
-fn main() -> std::io::Result<()> {
-    forward::to("shard-steps")
-}

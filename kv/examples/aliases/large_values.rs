@@ -1,7 +1,0 @@
-//! Alias for `--example bench -- large-values`.
-
-mod forward;
-
-fn main() -> std::io::Result<()> {
-    forward::to("large-values")
-}

@@ -1,7 +1,0 @@
-//! Alias for `--example bench -- rebalance`.
-
-mod forward;
-
-fn main() -> std::io::Result<()> {
-    forward::to("rebalance")
-}

@@ -1,7 +1,0 @@
-//! Alias for `--example bench -- log-storm`.
-
-mod forward;
-
-fn main() -> std::io::Result<()> {
-    forward::to("log-storm")
-}
