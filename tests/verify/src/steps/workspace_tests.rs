@@ -22,13 +22,15 @@ pub const MANUAL_TESTS: &str = "manual_";
 const SLOW_TESTS: &str = "--ignored --skip campaign --skip chromium_ --skip scripts_pass_";
 
 /// The tests of `programs` that its own step leaves to `programs-rest`.
-const REST_OF_PROGRAMS: [&str; 8] = [
+const REST_OF_PROGRAMS: [&str; 10] = [
     "front::applications::",
     "front::background::",
     "front::gdb::",
     "front::images::",
     "front::prefix_cache::",
     "front::races::",
+    "front::runners::",
+    "front::search::",
     "front::start_up::",
     "front::travel::",
 ];
