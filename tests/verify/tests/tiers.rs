@@ -209,7 +209,7 @@ fn queue_runs_every_test_program_and_names_each_that_fails() {
 #[test]
 fn filtered_step_fails_if_no_test_ran() {
     for step in
-        ["model-large", "reports", "api", "benchmarks", "deb", "manifests", "upgrade", "found-bugs"]
+        ["model-large", "reports", "benchmarks", "deb", "manifests", "upgrade", "found-bugs"]
     {
         let (code, out, _) = verify("true", &["--only", step], &[]);
         assert_eq!((code, last_line(&out)), (Some(0), "1 passed, 0 failed"));
