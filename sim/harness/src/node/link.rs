@@ -159,6 +159,8 @@ pub(crate) struct RunLink {
     pub(crate) failed_restarts: RefCell<BTreeMap<NodeId, String>>,
     /// What each node leaves unchecked if the run ends now.
     pub(crate) final_gaps: RefCell<BTreeMap<NodeId, String>>,
+    /// Why each node may hold back a failure if the run ends now.
+    pub(crate) final_doubts: RefCell<BTreeMap<NodeId, String>>,
     /// The first limit of the simulation that has made a call of a program fail.
     pub(crate) reached_limit: RefCell<Option<String>>,
     /// Whether the run waits for its nodes to become ready.

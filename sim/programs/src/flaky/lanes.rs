@@ -15,7 +15,7 @@ use super::{
     members::Member,
     options::Options,
     plan::{Clock, Plan, Stalls, WallTime, derive},
-    record::Outcome,
+    record::{Outcome, WHOLE},
     report::Cause,
     survey::{ClockProfile, MAX_SHARED_COST, TestProfile},
 };
@@ -367,6 +367,18 @@ fn offset_in_gap(reads: &[Duration], gap: usize) -> Duration {
 /// Returns the lanes of all programs.
 pub(super) fn all(sources: &[Source<'_>]) -> Vec<Lane> {
     weighted(sources, sources.iter().map(Source::lanes))
+}
+
+/// Returns the lanes whose runs have one test of one program.
+pub(super) fn with_test(sources: &[Source<'_>], program: usize, test: &str) -> Vec<Lane> {
+    let has_test = |(_, tests, _): &(Kind, Tests, u64)| match tests {
+        Tests::Only(names) => test == WHOLE || names.iter().any(|name| name == test),
+        _ => true,
+    };
+    let lanes_of = |(index, source): (usize, &Source<'_>)| {
+        source.lanes().into_iter().filter(|lane| index == program && has_test(lane)).collect()
+    };
+    weighted(sources, sources.iter().enumerate().map(lanes_of))
 }
 
 /// Returns the lanes with stalls for some tests of each program, in runs that have all the tests before them.

@@ -6,10 +6,10 @@
 use std::{env, path::Path};
 
 use super::{
-    options::{CAUSES, DEFAULT_TIME, Meter, Options},
+    options::{DEFAULT_TIME, Meter, Options},
     preparation::{Prepared, prepare},
     record::{Outcome, Record, WHOLE},
-    report::{Cause, Finding, Rate, Report, Verdict},
+    report::{Finding, Rate, Report, Verdict},
     saved::Saved,
     search::{Inputs, search_prepared},
     trust,
@@ -95,8 +95,9 @@ pub(crate) fn replay(
     remarks("the saved run passes, but any edit can change a run, so its test is searched again");
     let options = search_options(&saved, is_single.then(|| name.clone()), options);
     let options = Options { target, ..options };
-    let report =
-        search_prepared(&options, &Inputs::read(&options)?, &options.target, prepared, meter)?;
+    let mut inputs = Inputs::read(&options)?;
+    inputs.checks_fixes = false;
+    let report = search_prepared(&options, &inputs, &options.target, prepared, meter)?;
     let result = result_of_search(report, &name, saved.rate);
     Ok(Replay { name, result, recorded: None, _suites: Vec::new() })
 }
@@ -166,14 +167,7 @@ fn failure_in(
 
 /// Returns the options of the search for a saved failure. It ends after enough runs, unless the user has set a budget.
 fn search_options(saved: &Saved, test: Option<String>, given: &Options) -> Options {
-    // The least length of a stall separates a race from a wait, and an edit can change that.
-    let causes = match saved.cause {
-        Cause::Race | Cause::Wait => [Cause::Race, Cause::Wait].into(),
-        Cause::Unknown => CAUSES.into(),
-        cause => [cause].into(),
-    };
-
-    let mut options = Options { test, causes, ..given.clone() };
+    let mut options = Options { test, causes: saved.causes_to_search(), ..given.clone() };
     if given.time.is_none() && given.seeds.is_none() {
         let Rate { failures, runs } = saved.rate;
         let seeds = runs.saturating_mul(EXPECTED_FAILURES) / failures.max(1);

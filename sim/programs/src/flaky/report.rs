@@ -90,7 +90,8 @@ pub enum Verdict {
     Skipped,
     /// It has had no run with a disturbance.
     NotRun,
-    /// A limit of the simulation has ended one of its runs, or it has skipped itself after a refused connection.
+    /// A limit of the simulation has ended one of its runs or has kept some from it, or it has skipped itself after a refused
+    /// connection.
     Limited,
 }
 
@@ -107,12 +108,15 @@ pub struct Rate {
 
 impl Rate {
     /// With this many expected failures, a test that is still flaky passes every run in one search of 20.
-    const MIN_EXPECTED_FAILURES: u128 = 3;
+    const MIN_EXPECTED_FAILURES: u64 = 3;
 
-    /// Returns whether a test with this rate would hardly pass some number of runs.
+    /// Returns the number of runs that a test with this rate would hardly pass.
+    pub(super) fn passes_to_refute(self) -> u64 {
+        self.runs.saturating_mul(Self::MIN_EXPECTED_FAILURES).div_ceil(self.failures.max(1))
+    }
+
     pub(crate) fn is_refuted_by(self, passes: u64) -> bool {
-        u128::from(passes) * u128::from(self.failures)
-            >= Self::MIN_EXPECTED_FAILURES * u128::from(self.runs)
+        passes >= self.passes_to_refute()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The file of a failure. It has all that repeats it: the command, the test and the plan.
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -9,6 +10,7 @@ use harness::low_level::{ignore_pages, text::one_line};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    options::CAUSES,
     plan::{Plan, Stalls, derive},
     report::{Cause, Rate},
 };
@@ -59,7 +61,36 @@ fn digest(identity: &str) -> String {
     format!("{:08x}", derive(0, identity) as u32)
 }
 
+/// The passes that a search owes to a test with a saved failure.
+pub(super) struct Fix<'a> {
+    /// The position of its program.
+    pub(super) member: usize,
+    pub(super) saved: &'a Saved,
+    pub(super) min_passes: u64,
+}
+
+impl<'a> Fix<'a> {
+    /// Each of the `shards` owes an equal share.
+    pub(super) fn new(member: usize, saved: &'a Saved, shards: u64) -> Self {
+        Self { member, saved, min_passes: saved.rate.passes_to_refute().div_ceil(shards) }
+    }
+
+    pub(super) fn is_of(&self, member: usize, test: &str) -> bool {
+        self.member == member && self.saved.test == test
+    }
+}
+
 impl Saved {
+    /// Returns the causes under which its failure may occur again.
+    pub(super) fn causes_to_search(&self) -> BTreeSet<Cause> {
+        match self.cause {
+            // The least length of a stall separates a race from a wait, and an edit can change that.
+            Cause::Race | Cause::Wait => [Cause::Race, Cause::Wait].into(),
+            Cause::Unknown => CAUSES.into(),
+            cause => [cause].into(),
+        }
+    }
+
     pub(super) fn new(description: &Description<'_>, target: &Target, plan: Plan) -> Self {
         Self {
             format: FORMAT,

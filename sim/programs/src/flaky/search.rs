@@ -14,16 +14,16 @@ use harness::{Date, interrupt};
 use super::{
     lanes::{self, Lane, Source},
     members::{self, Member},
-    options::{Meter, Options, Phase},
+    options::{DEFAULT_TIME, Meter, Options, Phase, Shard},
     origin::Origin,
     plan::{Plan, derive},
     preparation::{self, Prepared},
     queue::Queue,
     record::{Record, WHOLE},
     report::Report,
-    saved::Saved,
+    saved::{Fix, Saved},
     series::Series,
-    tally::{Purpose, Tally},
+    tally::{Purpose, Tally, TestTally},
     values::Values,
     verdicts::Judge,
     watcher::Watcher,
@@ -53,6 +53,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(super) struct Inputs {
     date: Option<Date>,
     saved: Vec<(PathBuf, Saved)>,
+    /// Whether each test with a saved failure must have the runs that show a fix. A replay sets its own budget for that.
+    pub(super) checks_fixes: bool,
 }
 
 impl Inputs {
@@ -69,7 +71,8 @@ impl Inputs {
         let values = Values::of(&options.target);
         let restore =
             |(path, saved): (_, Saved)| (path, saved.with_texts(|text| values.restore(text)));
-        Ok(Self { date, saved: saved.into_iter().flatten().map(restore).collect() })
+        let saved = saved.into_iter().flatten().map(restore).collect();
+        Ok(Self { date, saved, checks_fixes: true })
     }
 }
 
@@ -122,6 +125,11 @@ pub(super) fn search_prepared(
     search.disturb_dependent_tests();
     search.retry_failing();
 
+    let checked = saved.iter().filter(|_| inputs.checks_fixes);
+    let fixes: Vec<_> =
+        checked.map(|(member, saved)| Fix::new(*member, saved, options.shard.count)).collect();
+    search.check_fixes(&fixes);
+
     let has_prefix_cache = search.has_prefix_cache.into_inner();
     let mut tally = search.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
     let errors = tally.settle(members);
@@ -145,8 +153,18 @@ pub(super) fn search_prepared(
         progress.suspects = tally.suspects();
     });
     let tally = &tally;
-    Judge { options, target, date, meter, members, tally, saved: &saved, has_prefix_cache }
-        .complete(&mut report);
+    Judge {
+        options,
+        target,
+        date,
+        meter,
+        members,
+        tally,
+        saved: &saved,
+        fixes: &fixes,
+        has_prefix_cache,
+    }
+    .complete(&mut report);
     report.is_interrupted = interrupt::received().is_some();
     Ok(report)
 }
@@ -245,6 +263,38 @@ impl Search<'_> {
             Options { seeds: options.seeds.map(|seeds| seeds.div_ceil(2)), ..options.clone() };
         let lanes = lanes::behind_earlier_tests(&self.sources(&options), &dependent);
         self.run_lanes(&lanes, &options, Some(deadline), Purpose::Behind);
+    }
+
+    /// Gives further runs to the tests that have passed their saved failures. An edit can move a stall, so such a pass shows nothing.
+    fn check_fixes(&self, fixes: &[Fix<'_>]) {
+        let Options { seed, shard, .. } = *self.options;
+        let time = self.options.time_limit().unwrap_or(DEFAULT_TIME);
+        let deadline = deadline_after(time.min(self.options.experiment_time()) / 2);
+
+        for (position, fix) in fixes.iter().enumerate() {
+            let test = fix.saved.test.as_str();
+            let passes = || lock(&self.tally).test(fix.member, test).map_or(0, |test| test.passes);
+            let is_open = || {
+                let tally = lock(&self.tally);
+                let has_failed = tally.test(fix.member, test).is_some_and(TestTally::is_suspect);
+                !has_failed && Instant::now() < deadline
+            };
+
+            // Some runs may lack the test's result, as when another test crashes first.
+            let mut before = 0;
+            while (before + 1..fix.min_passes).contains(&passes()) && is_open() {
+                before = passes();
+                let options = Options {
+                    seeds: Some(fix.min_passes - before),
+                    seed: derive(seed, &format!("fix {position} {} {before}", shard.index)),
+                    shard: Shard { index: 0, count: 1 },
+                    causes: fix.saved.causes_to_search(),
+                    ..self.options.clone()
+                };
+                let lanes = lanes::with_test(&self.sources(&options), fix.member, test);
+                self.run_lanes(&lanes, &options, Some(deadline), Purpose::Fix);
+            }
+        }
     }
 
     /// Runs the plans of some lanes until the budget is spent. `purpose` takes the position of a run.

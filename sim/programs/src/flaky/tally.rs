@@ -27,6 +27,8 @@ pub(super) enum Purpose {
     /// It searches tests behind the earlier ones that they need.
     Behind(u64),
     Retry,
+    /// It gives a test with a saved failure the runs that show a fix.
+    Fix(u64),
 }
 
 /// A class of plans. The earlier ones give the simpler explanations.
@@ -84,7 +86,7 @@ pub(super) struct Symptom {
 pub(super) struct TestTally {
     pub(super) passes: u64,
     pub(super) is_skipped: bool,
-    /// Whether it has passed or failed a run that the search has drawn. Without one, nothing speaks against flakiness.
+    /// Whether it has passed a run that the search has drawn. Without one, nothing speaks against flakiness.
     pub(super) is_disturbed: bool,
     /// By class, a run that it has passed.
     passing: BTreeMap<Class, Example>,
@@ -155,7 +157,7 @@ impl TestTally {
 
         let has_failed = matches!(outcome, Outcome::Failed(_));
         if has_failed || matches!(outcome, Outcome::Passed) {
-            self.is_disturbed |= example.purpose > Purpose::Saved;
+            self.is_disturbed |= !has_failed && example.purpose > Purpose::Saved;
             if matches!(example.purpose, Purpose::Search(_)) && example.plan.stalls != Stalls::None
             {
                 self.stalled.runs += 1;

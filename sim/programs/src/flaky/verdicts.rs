@@ -16,7 +16,7 @@ use super::{
     plan::Plan,
     record::{Failure, WHOLE},
     report::{Cause, Finding, Rate, Report, TestReport, Verdict},
-    saved::{Description, Saved},
+    saved::{Description, Fix, Saved},
     tally::{Class, Purpose, Sighting, Tally, TestTally},
     values::Values,
     watcher::Watcher,
@@ -29,6 +29,10 @@ use crate::{
 /// The time that the experiments on one test get while any is left. With less, none of very many tests would get a cause.
 const MIN_SHARE: Duration = Duration::from_secs(20);
 
+const UNTRACEABLE: &str =
+    "fails whenever its source lines are traced, so no stall at a line has tested it";
+const UNPROVEN_FIX: &str = "has had too few runs to show a fix of its saved failure";
+
 pub(super) struct Judge<'a> {
     pub(super) options: &'a Options,
     pub(super) target: &'a Target,
@@ -38,6 +42,7 @@ pub(super) struct Judge<'a> {
     pub(super) tally: &'a Tally,
     /// The saved failures of these tests, each with the position of its program.
     pub(super) saved: &'a [(usize, &'a Saved)],
+    pub(super) fixes: &'a [Fix<'a>],
     pub(super) has_prefix_cache: bool,
 }
 
@@ -57,6 +62,8 @@ struct Examination {
     findings: Vec<(Finding, String, Plan)>,
     /// The number of runs whose failures have those causes.
     failures: u64,
+    /// The failure that keeps stalls at lines from a test that needs them.
+    untraceable: Option<Failure>,
     remarks: Vec<String>,
     obstacles: Vec<String>,
 }
@@ -181,6 +188,11 @@ impl Judge<'_> {
             }
             Diagnosis::Found(..) | Diagnosis::Dismissed(None) => {}
             Diagnosis::Dismissed(Some(remark)) => examination.remarks.push(format!("{name} {remark}")),
+            Diagnosis::Untraceable if test.is_focused => {
+                examination.untraceable = Some(sighting.failure.clone());
+            }
+            // Without another thread or a timer, a stall at a line changes nothing.
+            Diagnosis::Untraceable => examination.remarks.push(format!("{name} {UNTRACEABLE}")),
             Diagnosis::Unconfirmed => examination.obstacles.push(format!(
                 "{name} may depend on the clock, but no time was left to confirm that; raise --shrink-time, or search it alone with --test"
             )),
@@ -214,18 +226,16 @@ impl Judge<'_> {
         };
         let Some(tally) = test.tally else { return report };
 
-        let mut sightings = tally.symptoms.iter().flat_map(|symptom| symptom.sightings.values());
         let failures = match &examination {
             Some(examination) => examination.failures,
             None => tally.failures(),
         };
+        let limit = self.limit_of(test, tally, examination.as_ref());
         report.rate = Rate { failures, runs: tally.passes + failures };
         report.verdict = match (tally.passes, failures) {
             (0, 1..) => Verdict::Broken,
             (_, 1..) => Verdict::Flaky,
-            _ if tally.limit.is_some() => Verdict::Limited,
-            // With its server, which the host may have, it would run.
-            (0, 0) if tally.is_skipped && !tally.refused.is_empty() => Verdict::Limited,
+            _ if limit.is_some() => Verdict::Limited,
             (0, 0) if tally.is_skipped => Verdict::Skipped,
             (1.., 0) if tally.is_disturbed => Verdict::Passed,
             (_, 0) => Verdict::NotRun,
@@ -241,23 +251,50 @@ impl Judge<'_> {
             }
         }
 
-        let skip = Failure::new("", None, false);
-        let unexplained = match (report.verdict, &tally.limit) {
-            (Verdict::Broken, _) => {
-                sightings.next().map(|first| ("fails in every run", &first.failure))
-            }
-            (Verdict::Limited, Some(limit)) => Some(("meets a limit of the simulation", limit)),
-            (Verdict::Limited, None) => Some(("skipped after a refused connection", &skip)),
+        let mut sightings = tally.symptoms.iter().flat_map(|symptom| symptom.sightings.values());
+        report.findings.extend(match report.verdict {
+            Verdict::Broken => sightings.next().map(|first| {
+                Finding::of_failure(Cause::Unknown, "fails in every run", &first.failure)
+            }),
+            Verdict::Limited => limit,
             _ => None,
-        };
-        report.findings.extend(
-            unexplained
-                .map(|(summary, failure)| Finding::of_failure(Cause::Unknown, summary, failure)),
-        );
+        });
         if matches!(report.verdict, Verdict::Flaky | Verdict::Broken | Verdict::Limited) {
             report.refused.clone_from(&tally.refused);
         }
         report
+    }
+
+    /// Describes what keeps a test from a pass, even if it has not failed.
+    fn limit_of(
+        &self,
+        test: Test<'_>,
+        tally: &TestTally,
+        examination: Option<&Examination>,
+    ) -> Option<Finding> {
+        let finding = |summary: &str, failure: &Failure| {
+            Some(Finding::of_failure(Cause::Unknown, summary, failure))
+        };
+        let remedy = |text| Failure::new(text, None, false);
+
+        if let Some(limit) = &tally.limit {
+            return finding("meets a limit of the simulation", limit);
+        }
+        if let Some(failure) = examination.and_then(|examination| examination.untraceable.as_ref())
+        {
+            return finding(&format!("{UNTRACEABLE}; search it with --no-breakpoints"), failure);
+        }
+        if tally.passes == 0 {
+            // With its server, which the host may have, it would run.
+            let lacks_server = tally.is_skipped && !tally.refused.is_empty();
+            return finding("skipped after a refused connection", &remedy(""))
+                .filter(|_| lacks_server);
+        }
+
+        let mut own = self.fixes.iter().filter(|fix| fix.is_of(test.member, test.name));
+        let advice = "raise --time and --shrink-time, or delete its file";
+        finding(UNPROVEN_FIX, &remedy(advice))
+            .filter(|_| own.any(|fix| tally.passes < fix.min_passes))
     }
 
     fn save(

@@ -5,16 +5,13 @@ use harness::{Spec, guest::Machine};
 use super::Instance;
 use crate::supervision::Step;
 
-const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off";
+const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off. Flush each line";
 
 impl<S: Spec> Instance<S> {
     pub(super) fn set_final_gap(&self, step: &Step, machine: &mut Machine<'_>) {
         let may_buffer = self.recipe.accepts_assertions && step.may_buffer_sdk_lines;
-        let gaps = [self.unfinished_test(), may_buffer.then(|| BUFFERED_ASSERTIONS.into())];
-
-        let gap =
-            gaps.into_iter().flatten().reduce(|first, second| format!("{first}. It {second}"));
-        machine.set_final_gap(gap.as_deref());
+        machine.set_final_doubt(may_buffer.then_some(BUFFERED_ASSERTIONS));
+        machine.set_final_gap(self.unfinished_test().as_deref());
     }
 
     /// Describes a service that may be a test: it is running, it may end, and it serves nothing.

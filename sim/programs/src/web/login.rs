@@ -90,7 +90,12 @@ fn token_in(reply: &Reply, pointer: Option<&str>) -> Option<String> {
 }
 
 /// Takes the steps of a login. Only the last must succeed, because a sign-up is refused from its second time on.
-async fn log_in(api: &Api, client: &Client) -> Result<Credentials, String> {
+/// Adds the status of each reply to `statuses`.
+async fn log_in(
+    api: &Api,
+    client: &Client,
+    statuses: &mut Vec<u16>,
+) -> Result<Credentials, String> {
     let mut credentials = Credentials::default();
     let arguments = Call::new("login").with("value", values::FIRST);
 
@@ -98,6 +103,7 @@ async fn log_in(api: &Api, client: &Client) -> Result<Credentials, String> {
         let failure = |cause: &dyn std::fmt::Display| format!("the login fails at {step}: {cause}");
         let reply = credentials.send(step, &arguments, api, client).await;
         let reply = reply.map_err(|cause| failure(&cause))?;
+        statuses.push(reply.status);
         credentials.add_cookies(&reply);
         credentials.token = token_in(&reply, api.token.as_deref()).or(credentials.token);
 
@@ -139,7 +145,7 @@ impl User {
 
         let in_flight = Rc::new(());
         self.login.replace(Rc::downgrade(&in_flight));
-        let credentials = log_in(api, client).await.map_err(NoReply::Unsent)?;
+        let credentials = log_in(api, client, &mut Vec::new()).await.map_err(NoReply::Unsent)?;
         self.credentials.replace(Some(credentials.clone()));
         Ok((credentials, true))
     }
@@ -149,8 +155,14 @@ impl User {
         self.requests.get()
     }
 
-    pub(super) async fn is_logged_in(&self, api: &Api, client: &Client) -> Result<(), NoReply> {
-        self.credentials(api, client).await.map(drop)
+    /// Returns a user who has logged in. Adds the status of each reply to `statuses`.
+    pub(super) async fn logged_in(
+        api: &Api,
+        client: &Client,
+        statuses: &mut Vec<u16>,
+    ) -> Result<Self, String> {
+        let credentials = log_in(api, client, statuses).await?;
+        Ok(Self { credentials: Some(credentials).into(), ..Self::default() })
     }
 
     /// Drops the credentials after several errors in a row, since a service may answer a stale session with any status.

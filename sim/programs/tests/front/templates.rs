@@ -205,7 +205,7 @@ fn line_that_is_cut_off_is_reported_unless_a_fault_may_have_cut_it() {
 }
 
 #[test]
-fn server_that_never_flushes_fails_or_is_listed() {
+fn server_that_never_flushes_fails_or_has_no_verdict() {
     const SOURCE: &str = r#"#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -228,7 +228,7 @@ int main(int count, char **words) {
     assert!(compiler.status().unwrap().success());
 
     directory.edit("test.toml", "'./server'", "'./server', 'with its own buffer'");
-    sweep(&directory, 1).assert_passes_with("server: may keep assertions in a buffer");
+    sweep(&directory, 1).assert_error("server: may keep assertions in a buffer");
 
     directory.edit("test.toml", ", 'with its own buffer'", "");
     sweep(&directory, 1).assert_error("the assertion is false");

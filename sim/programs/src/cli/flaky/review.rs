@@ -160,9 +160,9 @@ impl<'a> Review<'a> {
         let has = |effect| self.statuses.iter().any(|status| self.effect_of(*status) == effect);
         let has_failure = has(Conclusion::Failed) || !self.new_errors.is_empty();
 
-        // A suite whose tests are all skipped has checked nothing.
+        // A suite whose tests are all skipped, or hidden by a known error, has checked nothing.
         let has_run = |status: &Status| !matches!(status, Status::Skipped | Status::NotRun);
-        let has_result = self.statuses.iter().any(has_run) || !self.known_errors.is_empty();
+        let has_result = self.statuses.iter().any(has_run);
         let is_complete = self.report.is_complete() && has_result && !has(Conclusion::NoVerdict);
         Conclusion::of(has_failure, is_complete, self.signal)
     }

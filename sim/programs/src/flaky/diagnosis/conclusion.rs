@@ -31,6 +31,8 @@ pub(in crate::flaky) enum Diagnosis {
     Found(Box<Finding>, Box<Plan>),
     /// The failure needs something that no real run of the test has. The text, if any, is worth the user's attention.
     Dismissed(Option<String>),
+    /// The test fails whenever its source lines are traced, so no stall at a line can test it.
+    Untraceable,
     /// Its clock has made steps, and no time was left for a run without them.
     Unconfirmed,
 }
@@ -103,7 +105,7 @@ fn diagnose_plan(case: Case<'_>, failure: &Failure) -> Diagnosis {
     let condition = match find_condition(&mut lab) {
         Ok(condition) => condition,
         Err(_) if lab.is_cut_short() => Condition::new(Cause::Unknown, out_of_time),
-        Err(remark) => return Diagnosis::Dismissed(Some(remark)),
+        Err(diagnosis) => return diagnosis,
     };
 
     // A failure that needs a stall has shown that by a run. Any other conclusion may rest on a run that was abandoned.
@@ -136,12 +138,19 @@ fn first_failing_run(case: Case<'_>) -> Result<Option<(Plan, Record)>, Abandoned
     Ok(None)
 }
 
-/// Returns an error with a remark if the failure is not flakiness.
-fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
+/// Returns an error with the final diagnosis if the failure is not flakiness.
+fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, Diagnosis> {
     lab.adopt(lab.plan.with_stalls(Stalls::None));
     lab.adopt(Plan { disturbs_set_up: false, ..lab.plan.clone() });
-    tracer::rule_out(lab)?;
-    rule_out_check_of_suite(lab)?;
+    if tracer::is_cause(lab) {
+        return Err(Diagnosis::Untraceable);
+    }
+    if is_check_of_suite(lab) {
+        let remark =
+            "fails the exit code of a part of the suite, so only runs of all tests check that";
+        return Err(Diagnosis::Dismissed(Some(remark.into())));
+    }
+
     if order::isolate(lab) {
         lab.adopt(lab.plan.with_stalls(Stalls::None));
     }
@@ -157,7 +166,7 @@ fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, String> {
 }
 
 /// A check of the entire suite, such as that of its coverage, may fail the exit code of any part.
-fn rule_out_check_of_suite(lab: &mut Lab<'_>) -> Result<(), String> {
+fn is_check_of_suite(lab: &mut Lab<'_>) -> bool {
     let tests = &lab.plan.selection.tests;
     let is_part = *tests != Tests::All && tests != lab.case.survey.tests();
     let is_exit_code = lab.case.test == WHOLE
@@ -165,14 +174,7 @@ fn rule_out_check_of_suite(lab: &mut Lab<'_>) -> Result<(), String> {
         && matches!(lab.record.ending, Ending::Exited(_));
 
     let plan = lab.plan.clone();
-    if is_part && is_exit_code && plan.stalls == Stalls::None && lab.always_fails(&plan, PART_DRAWS)
-    {
-        return Err(
-            "fails the exit code of a part of the suite, so only runs of all tests check that"
-                .into(),
-        );
-    }
-    Ok(())
+    is_part && is_exit_code && plan.stalls == Stalls::None && lab.always_fails(&plan, PART_DRAWS)
 }
 
 /// `explained` is a run of the final plan with a trace, which describes its threads.

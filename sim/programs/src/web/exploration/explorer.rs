@@ -178,19 +178,30 @@ impl<'a> Explorer<'a> {
             return;
         }
 
-        self.begin_trial();
-        let mut first_error = None;
+        let mut failures = Vec::new();
         for steps in logins {
             self.api.login.clone_from(steps);
-            self.user = User::default();
-            match self.user.is_logged_in(&self.api, self.client).await {
-                Ok(()) => return,
-                Err(cause) => _ = first_error.get_or_insert(cause),
+            let mut statuses = Vec::new();
+            match User::logged_in(&self.api, self.client, &mut statuses).await {
+                Ok(user) => {
+                    self.user = user;
+                    return;
+                }
+                Err(cause) => {
+                    let is_broken = statuses.iter().any(|status| *status >= 500);
+                    let is_rate_limited = statuses.contains(&TOO_MANY_REQUESTS);
+                    failures.push((cause, Troubles { is_broken, is_rate_limited }));
+                }
             }
         }
         self.api.login.clear();
-        if let Some(cause) = first_error {
-            self.dropped.push(self.explained(format!("all behind the login, as {cause}")));
+
+        // A login that the service has broken says more than one that was only a wrong guess.
+        let is_guess = |troubles: &Troubles| !troubles.is_broken && !troubles.is_rate_limited;
+        let failure = failures.into_iter().min_by_key(|(_, troubles)| is_guess(troubles));
+        if let Some((cause, troubles)) = failure {
+            self.troubles.set(troubles);
+            self.leave_out(format!("all behind the login, as {cause}"));
         }
     }
 }

@@ -53,6 +53,30 @@ fn verdict_fails_for_a_broken_test_and_an_import_until_they_are_known() {
 }
 
 #[test]
+fn verdict_is_missing_if_a_known_error_hides_all_tests() {
+    let Some(directory) = python("import missing_module", " def test_a(self): pass") else {
+        return;
+    };
+    let output = search(&directory, "--seeds 1 --shrink-time 1ms --add-known").exits_with(2);
+    assert!(output.stdout.contains("1 known error"), "{output:?}");
+}
+
+#[test]
+fn verdict_is_missing_for_a_threaded_test_that_rejects_the_tracer() {
+    let class = " def test_a(self):
+  seen = []
+  worker = threading.Thread(target=lambda: seen.append(sys.gettrace()))
+  worker.start()
+  worker.join()
+  self.assertEqual(seen, [None])";
+    let Some(directory) = python("import sys", class) else { return };
+
+    let report = search(&directory, "--seeds 6 --causes race --json").exits_with(2).json();
+    assert_eq!(findings(&report), ["test_a.A.test_a: limited"]);
+    search(&directory, "--seeds 6 --causes race --no-breakpoints").assert_passes_with("1 passed");
+}
+
+#[test]
 fn verdict_names_a_refused_connection_beside_a_failure_and_a_skip() {
     let class = " def test_good(self): pass
  def test_query(self): socket.create_connection(('127.0.0.1', 5432))
@@ -219,6 +243,25 @@ fn replay_searches_a_test_whose_saved_run_passes() {
     assert_eq!(directory.run(&replay).exits_with(0).json()["result"], "passes");
     let short = directory.run(&format!("{replay} --seeds 1")).exits_with(2);
     assert_eq!(short.json()["verdict"], "no_verdict");
+}
+
+#[test]
+fn search_gives_a_saved_failure_the_runs_that_show_a_fix() {
+    let Some(directory) = script(HEADS) else { return };
+    let report = directory.run("flaky --json --seeds 12 -- sh test.sh").exits_with(1).json();
+    let file = saved_file(&report);
+    let text = directory.read(file);
+    let runs = format!("runs = {}", report["tests"][0]["rate"]["runs"]);
+    let short_search = || directory.run("flaky --json --seeds 1 --time 4s -- sh test.sh");
+
+    directory.write("test.sh", "true");
+    directory.write(file, text.replace(&runs, "runs = 40"));
+    let test = &short_search().exits_with(0).json()["tests"][0];
+    let failures = test["saved_rate"]["failures"].as_u64().unwrap();
+    assert!(test["rate"]["runs"].as_u64().unwrap() * failures >= 3 * 40, "{test:#}");
+
+    directory.write(file, text.replace(&runs, "runs = 1000000000"));
+    assert_eq!(findings(&short_search().exits_with(2).json()), ["sh test.sh: limited"]);
 }
 
 #[test]

@@ -41,6 +41,13 @@ fn skipped_requests_are_no_successes() {
 }
 
 #[test]
+fn broken_login_leaves_no_verdict() {
+    let Some(directory) = with_server("documented guarded sessionless", "") else { return };
+    run(&directory, "run test.toml --seeds 1")
+        .assert_error("leaves out web:80: all behind the login");
+}
+
+#[test]
 fn ports_without_a_load_are_not_checked() {
     let services = "services: {web: {<<: *small, ports: ['8001-8018:8001-8018']}}";
     let Some(directory) = with_compose(services) else { return };

@@ -54,6 +54,7 @@ case "$method $path" in
     ;;
 'GET /openapi.json') has documented && reply 200 "$(</app/openapi.json)" ;;
 'POST /session')
+    has sessionless && reply 500 'no table of sessions'
     [[ $body == *password* ]] || reply 400 'no password'
     [[ -e /dev/shm/token ]] || echo "t$RANDOM" >/dev/shm/token
     has cookies && reply 204 '' "Set-Cookie: session=$(</dev/shm/token); HttpOnly"
