@@ -8,7 +8,7 @@ use harness::{
         annotation::Annotation,
         fault::FaultKind,
         log::StoryEvent,
-        plan::{PlannedFault, PlannedKind},
+        plan::PlannedFault,
         register::{self, Action, Protocol, Register},
         run::{LIVENESS, Verdict, run},
         story::{story, story_of_file},
@@ -206,8 +206,8 @@ fn planned_fault_shows_only_a_known_duration() {
     for (for_us, suffix) in [(roles::OPEN_ENDED_US, ""), (0, ""), (500, ", for 500 us")] {
         let planned = |kind| Annotation::FaultBegan(PlannedFault::new(0, for_us, kind));
         let events = vec![
-            planned(PlannedKind::StalledFsync(2)).into_event(),
-            planned(PlannedKind::Basic(FaultKind::FullDisk(1))).into_event(),
+            planned(FaultKind::StalledFsync(2)).into_event(),
+            planned(FaultKind::FullDisk(1)).into_event(),
             StoryEvent::FaultBegan(FaultKind::FullDisk(1)),
         ];
         let verdict = roles::failed(Violation::new("lost", "by this test"), events);

@@ -5,10 +5,7 @@
 
 use harness::{
     Outcome, Violation,
-    low_level::{
-        fault::FaultKind,
-        plan::{PlannedFault, PlannedKind},
-    },
+    low_level::{fault::FaultKind, plan::PlannedFault},
 };
 
 use super::catalog::Guarantee;
@@ -103,16 +100,16 @@ fn only_fault(plan: &Plan) -> Option<PlannedFault> {
 }
 
 /// Returns the one member that a fault slows.
-fn slowed_by(kind: &PlannedKind, nodes: u32) -> Option<u32> {
+fn slowed_by(kind: &FaultKind, nodes: u32) -> Option<u32> {
     let is_everyone_but =
         |node: &u32, rest: &[u32]| rest.len() == nodes as usize - 1 && !rest.contains(node);
     match kind {
-        PlannedKind::Basic(
-            FaultKind::Slow(node, _) | FaultKind::SlowDisk(node, _) | FaultKind::Pause(node),
-        )
-        | PlannedKind::StalledFsync(node) => Some(*node),
+        FaultKind::Slow(node, _)
+        | FaultKind::SlowDisk(node, _)
+        | FaultKind::Pause(node)
+        | FaultKind::StalledFsync(node) => Some(*node),
         // A clog slows one member if it covers all links from that member, or all links to it.
-        PlannedKind::Clog(from, to) => match (&from[..], &to[..]) {
+        FaultKind::Clog(from, to) => match (&from[..], &to[..]) {
             ([sender], receivers) if is_everyone_but(sender, receivers) => Some(*sender),
             (senders, [receiver]) if is_everyone_but(receiver, senders) => Some(*receiver),
             _ => None,

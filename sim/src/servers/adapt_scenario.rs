@@ -100,7 +100,7 @@ fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
         ..cluster.config.bounds
     };
 
-    faults.retain(|fault| !UNSUPPORTED_FAULTS.contains(&FaultName::from(&fault.kind)));
+    faults.retain(|fault| !UNSUPPORTED_FAULTS.contains(&fault.kind.fault_name()));
     changes.retain(|change| is_supported(ChangeName::from(change.kind)));
 
     // Keep the partition only if every replica set and the cluster retain a majority, whichever nodes it cuts off.

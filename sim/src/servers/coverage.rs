@@ -193,7 +193,7 @@ fn event_assertion(event: impl Into<&'static str>) -> CoverageAssertion {
 
 /// Every supported fault and every drill must occur.
 fn fault_assertions() -> Vec<CoverageAssertion> {
-    let faults = FaultName::VARIANTS.iter().filter(|fault| !UNSUPPORTED_FAULTS.contains(fault));
+    let faults = FaultName::BASIC.iter().filter(|fault| !UNSUPPORTED_FAULTS.contains(fault));
     let names = faults.map(|fault| fault.name()).chain(Drill::VARIANTS.iter().copied());
     names.map(|name| CoverageAssertion::new(Topic::Fault, name)).collect()
 }

@@ -2,7 +2,7 @@
 
 use harness::low_level::{
     fault::{Fault, FaultKind},
-    plan::{PlannedFault, PlannedKind},
+    plan::PlannedFault,
     story::story,
     tally::{Sometimes, Topic},
     world::network::{Link, Network},
@@ -221,12 +221,12 @@ fn check_gray_failures(stride: usize) {
         let node = fault.kind.nodes()[0];
         let others = Vec::from_iter((1..=scenario.cluster.nodes).filter(|it| *it != node));
         for kind in [
-            FaultKind::Slow(node, 2_000 << index).into(),
-            FaultKind::SlowDisk(node, 2_000 << index).into(),
-            FaultKind::Pause(node).into(),
-            PlannedKind::StalledFsync(node),
-            PlannedKind::Clog(vec![node], others.clone()),
-            PlannedKind::Clog(others.clone(), vec![node]),
+            FaultKind::Slow(node, 2_000 << index),
+            FaultKind::SlowDisk(node, 2_000 << index),
+            FaultKind::Pause(node),
+            FaultKind::StalledFsync(node),
+            FaultKind::Clog(vec![node], others.clone()),
+            FaultKind::Clog(others.clone(), vec![node]),
         ] {
             let case = format!("scenario {index}, {kind:?}");
             let fault = PlannedFault::new(fault.at_ms * 1_000, fault.for_ms * 1_000, kind);

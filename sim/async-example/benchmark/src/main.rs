@@ -84,7 +84,7 @@ fn harness_runs() -> u64 {
         .message_duplication(false)
         .without_fault("clogged link")
         .without_fault("stalled fsync");
-    for fault in <FaultName as strum::VariantArray>::VARIANTS {
+    for fault in FaultName::BASIC {
         sim = sim.without(*fault);
     }
 

@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::log::{Log, StoryEvent};
 use crate::{
-    input::plan::{PlannedFault, PlannedKind, SiteFault},
+    input::{
+        fault::FaultKind,
+        plan::{PlannedFault, SiteFault},
+    },
     interface::system::System,
 };
 
@@ -62,7 +65,7 @@ pub enum Annotation {
     /// A node has reached the site at which this fault has waited.
     SiteReached(SiteFault),
     /// The end of a fault whose kind is not basic.
-    FaultEnded(PlannedKind),
+    FaultEnded(FaultKind),
     /// The operator has compared the replicas, and they agree.
     Converged,
     /// A node's state when the run ends.
@@ -151,7 +154,7 @@ pub enum Annotation {
         reason: String,
     },
     /// The fault that the [`Annotation::Omission`] after it describes.
-    OmittedFault(PlannedKind),
+    OmittedFault(FaultKind),
 }
 
 impl Annotation {

@@ -14,7 +14,7 @@ use super::swarm::{pick, subset};
 use crate::{
     input::{
         fault::{FaultKind, FaultName},
-        plan::{Aiming, Plan, PlannedFault, PlannedKind},
+        plan::{Aiming, Plan, PlannedFault},
         scenario::{Scenario, Setup},
     },
     util::random::Random,
@@ -157,15 +157,15 @@ pub(super) fn gray_failures(nodes: u32, load_ms: u64, random: &mut Random) -> Ve
         let node = pick(&all, random);
         let peer = (node + random.random_range(0..nodes.max(2) - 1)) % nodes + 1;
         let kind = match pick(&failures, random) {
-            GrayFailure::OneWayLink => FaultKind::OneWay(vec![node], vec![peer]).into(),
-            GrayFailure::CloggedLink => PlannedKind::Clog(vec![node], vec![peer]),
-            GrayFailure::CloggedNode => PlannedKind::Clog(vec![node], all.clone()),
+            GrayFailure::OneWayLink => FaultKind::OneWay(vec![node], vec![peer]),
+            GrayFailure::CloggedLink => FaultKind::Clog(vec![node], vec![peer]),
+            GrayFailure::CloggedNode => FaultKind::Clog(vec![node], all.clone()),
             GrayFailure::SlowFsync => {
-                FaultKind::SlowDisk(node, random.random_range(10_000..300_000)).into()
+                FaultKind::SlowDisk(node, random.random_range(10_000..300_000))
             }
-            GrayFailure::StalledFsync => PlannedKind::StalledFsync(node),
-            GrayFailure::GroupCrash => FaultKind::Crash(group.clone()).into(),
-            GrayFailure::GroupPartition => FaultKind::Partition(group.clone()).into(),
+            GrayFailure::StalledFsync => FaultKind::StalledFsync(node),
+            GrayFailure::GroupCrash => FaultKind::Crash(group.clone()),
+            GrayFailure::GroupPartition => FaultKind::Partition(group.clone()),
         };
 
         let at_ms = random.random_range(0..load_ms);

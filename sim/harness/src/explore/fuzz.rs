@@ -154,8 +154,7 @@ impl Edit {
             EditKind::RedirectRequest => plan.operations.get_mut(request)?.node = node,
             EditKind::DelayRequest => plan.operations.get_mut(request)?.after_us = pause_us,
             EditKind::AddFault => {
-                let name =
-                    FaultName::VARIANTS[usize::from(self.choice) % FaultName::VARIANTS.len()];
+                let name = FaultName::BASIC[usize::from(self.choice) % FaultName::BASIC.len()];
                 let kind = swarm::fault(name, nodes, node, random);
                 plan.faults.push(Fault { at_ms, for_ms, kind });
             }
@@ -229,7 +228,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::input::{fault_table::FaultType, scenario::Plain};
+    use crate::input::scenario::Plain;
 
     #[derive(Clone, Debug, PartialEq, Hash, Serialize, serde::Deserialize)]
     struct Put(u32);
@@ -285,8 +284,8 @@ mod tests {
             names.extend(plan.planned_faults().iter().map(|fault| fault.kind.name()));
         }
         // The other kinds suit only some systems, so they come from the generator's plan.
-        let planned = [FaultType::Clog.name(), FaultType::StalledFsync.name()];
-        let basic = FaultName::VARIANTS.iter().map(|fault| fault.name());
+        let planned = [FaultName::Clog.name(), FaultName::StalledFsync.name()];
+        let basic = FaultName::BASIC.iter().map(|fault| fault.name());
         assert_eq!(names, basic.chain(planned).collect());
     }
 

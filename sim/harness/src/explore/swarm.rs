@@ -5,8 +5,6 @@
 
 use std::ops::Range;
 
-use strum::VariantArray as _;
-
 use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
@@ -94,28 +92,10 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
         return Vec::new();
     }
 
-    let kinds = FaultName::VARIANTS.iter().copied().filter(|name| {
-        // Some kinds have their own generators. A single node gets no clock faults, because it has no peer to compare
-        // with.
-        let has_own_generator = match name {
-            FaultName::Stall
-            | FaultName::CrashAll
-            | FaultName::CrashPoint
-            | FaultName::LongTail
-            | FaultName::Rot
-            | FaultName::FullDisk
-            | FaultName::SlowDisk => true,
-            FaultName::Crash
-            | FaultName::Pause
-            | FaultName::Slow
-            | FaultName::Partition
-            | FaultName::OneWay
-            | FaultName::Flapping
-            | FaultName::Storm
-            | FaultName::ClockJump => false,
-        };
-        !has_own_generator && (nodes > 1 || *name != FaultName::ClockJump)
-    });
+    // The other basic kinds have their own generators. A single node has no peer to compare its clock with.
+    use FaultName::{ClockJump, Crash, Flapping, OneWay, Partition, Pause, Slow, Storm};
+    let kinds = [Crash, Pause, Slow, Partition, OneWay, Flapping, Storm, ClockJump].into_iter();
+    let kinds = kinds.filter(|name| nodes > 1 || *name != ClockJump);
     let names = subset(&kinds.collect::<Vec<_>>(), random);
 
     // Only one clock per cluster may be arbitrarily wrong.
@@ -132,7 +112,7 @@ pub fn faults(first: u32, nodes: u32, load_ms: u64, random: &mut Random) -> Vec<
     faults
 }
 
-/// Draws the parameters of a fault of the kind `name`. Only the node `wrong_clock` gets clock jumps.
+/// Draws the parameters of a fault of the basic kind `name`. Only the node `wrong_clock` gets clock jumps.
 pub(super) fn fault(
     name: FaultName,
     nodes: u32,
@@ -177,6 +157,7 @@ pub(super) fn fault(
             duplicate: random.random_range(0..300),
             reorder: random.random_range(0..300),
         },
+        _ => unreachable!("{name:?} is not a basic kind"),
     }
 }
 

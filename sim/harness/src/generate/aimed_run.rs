@@ -13,7 +13,6 @@ use crate::{
     },
     input::{
         fault::{FaultKind, FaultName},
-        fault_table::FaultType,
         network::Link,
         plan::{Aiming, PlannedFault},
     },
@@ -46,7 +45,7 @@ pub(crate) fn outage_ms(
     let limit_ms = affordable_ms.min(MAX_OUTAGE_MS);
     let timer_ms = timers_ms.filter(|timer_ms| *timer_ms <= limit_ms.min(MAX_TIMER_MS)).max()?;
 
-    let mut random = Random::new(seed, FaultType::LongOutage.name());
+    let mut random = Random::new(seed, FaultName::LongOutage.name());
     let outage_ms = timer_ms * pick(&[1, 2, 4, 8], &mut random) + random.random_range(1..1_000);
     random.random_bool(0.5).then_some(outage_ms.min(limit_ms))
 }
@@ -58,7 +57,7 @@ impl Settings {
         let mut random = Random::new(seed, "aimed run");
         let mut plan = if self.has_leader_churn(seed, checks) {
             self.leader_churn(seed, checks, &mut random)
-        } else if self.allows(FaultType::Crash)
+        } else if self.allows(FaultName::Crash)
             && Random::new(seed, "power cuts").random_bool(POWER_CUT_SHARE)
         {
             self.power_cuts(seed, checks, &mut random)
@@ -74,10 +73,10 @@ impl Settings {
         add_node_faults(&mut plan, checks);
 
         // The generators above add faults of any kind, so this comes after all of them.
-        plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
-        plan.extension.aimed.faults.retain(|fault| self.allows((*fault).into()));
-        plan.extension.aimed.has_hot_spots &= self.allows(FaultType::HotSpot);
-        if !self.allows(FaultType::LateDuplicate) {
+        plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_name()));
+        plan.extension.aimed.faults.retain(|fault| self.allows(*fault));
+        plan.extension.aimed.has_hot_spots &= self.allows(FaultName::HotSpot);
+        if !self.allows(FaultName::LateDuplicate) {
             plan.extension.aimed.duplicate_percent = 0;
         }
 
@@ -105,9 +104,9 @@ impl Settings {
 
         let aiming = &mut plan.extension.aimed;
         aiming.interval_us = pick(&INTERVALS_US, &mut Random::new(seed, "intensity"));
-        aiming.has_hot_spots = Random::new(seed, FaultType::HotSpot.name()).random_bool(0.5);
+        aiming.has_hot_spots = Random::new(seed, FaultName::HotSpot.name()).random_bool(0.5);
         aiming.duplicate_percent =
-            pick(&[0, 0, 10, 50], &mut Random::new(seed, FaultType::LateDuplicate.name()));
+            pick(&[0, 0, 10, 50], &mut Random::new(seed, FaultName::LateDuplicate.name()));
         plan
     }
 
@@ -118,7 +117,7 @@ impl Settings {
             3..5 => 0.08,
             5.. => 0.5,
         };
-        self.allows(FaultType::Partition) && Random::new(seed, "churn").random_bool(share)
+        self.allows(FaultName::Partition) && Random::new(seed, "churn").random_bool(share)
     }
 
     /// Generates a run in which each node that gathers a quorum is at once isolated with a minority, and gets all requests and
@@ -168,7 +167,7 @@ impl Settings {
     /// Generates a run whose only fault is an outage of some nodes, with the usual duration of load around it.
     #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn long_outage(&self, seed: u64, outage_ms: u64, checks: &Checks) -> Option<Plan> {
-        let mut random = Random::new(seed, FaultType::LongOutage.name());
+        let mut random = Random::new(seed, FaultName::LongOutage.name());
         let settings = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };
         let mut plan = Plan::from(settings.scenario(seed, checks));
         plan.faults.clear();
@@ -183,7 +182,7 @@ impl Settings {
             FaultKind::Crash(vec![node]),
             FaultKind::Pause(node),
         ];
-        kinds.retain(|kind| self.allows(kind.fault_type()));
+        kinds.retain(|kind| self.allows(kind.fault_name()));
         if kinds.is_empty() {
             return None;
         }
@@ -204,8 +203,8 @@ impl Settings {
     /// Keeps some nodes down or cut off after healing.
     pub(super) fn keep_nodes_cut_off(&self, plan: &mut Plan, random: &mut Random) {
         plan.cut_off = cut_off_nodes(&plan.cluster.layout(), random);
-        plan.extension.cut_off_is_down = self.allows(FaultType::Crash)
-            && (random.random_bool(0.5) || !self.allows(FaultType::Partition));
+        plan.extension.cut_off_is_down = self.allows(FaultName::Crash)
+            && (random.random_bool(0.5) || !self.allows(FaultName::Partition));
     }
 }
 

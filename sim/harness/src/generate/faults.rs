@@ -2,11 +2,7 @@
 //! one shifts no other draw.
 
 use crate::{
-    input::{
-        fault::FaultKind,
-        fault_table::FaultType,
-        plan::{PlannedFault, PlannedKind},
-    },
+    input::{fault::FaultKind, fault_table::FaultName, plan::PlannedFault},
     node::{checks::Checks, scenario::Plan},
     util::random::Random,
 };
@@ -18,66 +14,64 @@ const MAX_RESETS_PER_SECOND: u64 = 5;
 /// The way in which a type of fault gets into plans.
 pub(super) enum Source {
     /// On every node for the entire load, in this share of the aimed runs.
-    Condition { kind: fn(u32) -> PlannedKind, share: f64 },
+    Condition { kind: fn(u32) -> FaultKind, share: f64 },
     /// By this function, which every aimed run calls.
     Function(fn(&mut Plan, &mut Random)),
     /// At random times on one node, in some aimed runs of nodes with files.
-    FailingDisk(fn(u32) -> PlannedKind),
+    FailingDisk(fn(u32) -> FaultKind),
     /// By a generator that draws several types together.
     Shared,
 }
 
-pub(super) fn source(fault: FaultType) -> Source {
+pub(super) fn source(fault: FaultName) -> Source {
     match fault {
         // A torn log keeps records whose loss would show a missing fsync, so most runs do without it.
-        FaultType::TornLog => Source::Condition { kind: PlannedKind::TornLog, share: 0.3 },
-        FaultType::ProcessCrash => {
-            Source::Condition { kind: PlannedKind::ProcessCrash, share: 0.5 }
+        FaultName::TornLog => Source::Condition { kind: FaultKind::TornLog, share: 0.3 },
+        FaultName::ProcessCrash => Source::Condition { kind: FaultKind::ProcessCrash, share: 0.5 },
+        FaultName::Fragmentation => {
+            Source::Condition { kind: FaultKind::Fragmentation, share: 0.5 }
         }
-        FaultType::Fragmentation => {
-            Source::Condition { kind: PlannedKind::Fragmentation, share: 0.5 }
+        FaultName::TaskReordering => {
+            Source::Condition { kind: FaultKind::TaskReordering, share: 0.5 }
         }
-        FaultType::TaskReordering => {
-            Source::Condition { kind: PlannedKind::TaskReordering, share: 0.5 }
-        }
-        FaultType::StreamReset => Source::Function(add_stream_resets),
-        FaultType::FullDisk => Source::FailingDisk(|node| FaultKind::FullDisk(node).into()),
-        FaultType::FailedFsync => Source::FailingDisk(PlannedKind::FailedFsync),
-        FaultType::Corruption => Source::FailingDisk(PlannedKind::Corruption),
+        FaultName::StreamReset => Source::Function(add_stream_resets),
+        FaultName::FullDisk => Source::FailingDisk(FaultKind::FullDisk),
+        FaultName::FailedFsync => Source::FailingDisk(FaultKind::FailedFsync),
+        FaultName::Corruption => Source::FailingDisk(FaultKind::Corruption),
 
         // In `explore::swarm`.
-        FaultType::Crash
-        | FaultType::CrashAll
-        | FaultType::CrashPoint
-        | FaultType::Rot
-        | FaultType::Pause
-        | FaultType::Stall
-        | FaultType::Slow
-        | FaultType::Partition
-        | FaultType::OneWay
-        | FaultType::Flapping
-        | FaultType::Storm
-        | FaultType::LongTail
-        | FaultType::ClockJump => Source::Shared,
+        FaultName::Crash
+        | FaultName::CrashAll
+        | FaultName::CrashPoint
+        | FaultName::Rot
+        | FaultName::Pause
+        | FaultName::Stall
+        | FaultName::Slow
+        | FaultName::Partition
+        | FaultName::OneWay
+        | FaultName::Flapping
+        | FaultName::Storm
+        | FaultName::LongTail
+        | FaultName::ClockJump => Source::Shared,
         // In `explore::aimed`.
-        FaultType::SlowDisk | FaultType::Clog | FaultType::StalledFsync => Source::Shared,
+        FaultName::SlowDisk | FaultName::Clog | FaultName::StalledFsync => Source::Shared,
         // In `aimed_run`.
-        FaultType::LateDuplicate | FaultType::HotSpot | FaultType::LongOutage => Source::Shared,
+        FaultName::LateDuplicate | FaultName::HotSpot | FaultName::LongOutage => Source::Shared,
         // In `storage_run`.
-        FaultType::FileCrashPoint => Source::Shared,
+        FaultName::FileCrashPoint => Source::Shared,
         // In `programs`.
-        FaultType::GracefulStop
-        | FaultType::Upgrade
-        | FaultType::ThreadStall
-        | FaultType::TimerSlack
-        | FaultType::AtSite => Source::Shared,
+        FaultName::GracefulStop
+        | FaultName::Upgrade
+        | FaultName::ThreadStall
+        | FaultName::TimerSlack
+        | FaultName::AtSite => Source::Shared,
     }
 }
 
 /// Adds to an aimed run the conditions that apply to its nodes, and then the faults that have a function. Shrinking removes
 /// those that a failure does not need.
 pub(super) fn add_node_faults(plan: &mut Plan, checks: &Checks) {
-    let applicable = || FaultType::all().filter(|fault| checks.may_get(*fault));
+    let applicable = || FaultName::all().filter(|fault| checks.may_get(*fault));
     add_conditions(plan, applicable());
 
     for fault in applicable() {
@@ -88,7 +82,7 @@ pub(super) fn add_node_faults(plan: &mut Plan, checks: &Checks) {
 }
 
 /// Adds each of these faults that is a condition, in its share of the runs.
-pub(super) fn add_conditions(plan: &mut Plan, faults: impl Iterator<Item = FaultType>) {
+pub(super) fn add_conditions(plan: &mut Plan, faults: impl Iterator<Item = FaultName>) {
     let for_us = plan.heal_at_ms * 1_000;
     for fault in faults {
         if let Source::Condition { kind, share } = source(fault)
@@ -118,7 +112,7 @@ fn add_stream_resets(plan: &mut Plan, random: &mut Random) {
 
         let ends = [(node, peer), (peer, node)];
         for &(node, peer) in &ends[..random.random_range(1..=2)] {
-            let reset = PlannedKind::StreamReset(node, peer);
+            let reset = FaultKind::StreamReset(node, peer);
             plan.extension.faults.push(PlannedFault::new(at_us, 0, reset));
         }
     }

@@ -121,7 +121,7 @@ pub(crate) fn fit_to_roles(plan: &mut Plan) {
         operation.node = layout.route(operation.node);
     }
 
-    let restrict = |fault: Fault| Some(Fault { kind: layout.restrict_basic(fault.kind)?, ..fault });
+    let restrict = |fault: Fault| Some(Fault { kind: layout.restrict(fault.kind)?, ..fault });
     *faults = faults.drain(..).filter_map(restrict).collect();
     extension.faults.retain_mut(|fault| {
         layout.restrict(fault.kind.clone()).map(|kind| fault.kind = kind).is_some()

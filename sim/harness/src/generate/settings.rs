@@ -14,7 +14,7 @@ use crate::{
         clock::ClockSpec,
         date::Date,
         fault::{Fault, FaultKind},
-        fault_table::{ByDefault, FaultType, NodeKinds, Prerequisite},
+        fault_table::{ByDefault, FaultName, NodeKinds, Prerequisite},
         network::{Link, Network},
         scenario::{Operation, version::FileVersion},
     },
@@ -48,9 +48,9 @@ pub(crate) struct Settings {
     pub(crate) warm_up_ms: u64,
     pub(crate) client_timeout_us: u64,
     pub(crate) max_latency_us: u64,
-    pub(crate) disabled_faults: Vec<FaultType>,
+    pub(crate) disabled_faults: Vec<FaultName>,
     /// The optional faults that are on.
-    pub(crate) enabled_faults: Vec<FaultType>,
+    pub(crate) enabled_faults: Vec<FaultName>,
     pub(crate) drift_ppm: u32,
     /// The day on which the runs of programs start.
     pub(crate) date: Option<Date>,
@@ -168,15 +168,15 @@ impl Settings {
         self.short_stream_timeout.unwrap_or_else(|| {
             // A script may wait for a stream to fail, and its limit is shorter than the timeouts of Linux.
             checks.has_role_for(Purpose::Script)
-                || self.allows(FaultType::StreamReset)
-                    && checks.may_get(FaultType::StreamReset)
+                || self.allows(FaultName::StreamReset)
+                    && checks.may_get(FaultName::StreamReset)
                     && !self.is_fault_free
                     && Random::new(plan.seed, "stream timeout").random_bool(SHORT_TIMEOUT_SHARE)
         })
     }
 
     /// Returns whether a type of fault is on.
-    pub(crate) fn allows(&self, fault: FaultType) -> bool {
+    pub(crate) fn allows(&self, fault: FaultName) -> bool {
         (fault.row().default == ByDefault::On || self.enabled_faults.contains(&fault))
             && !self.disabled_faults.contains(&fault)
             && fault.row().prerequisites.iter().all(|prerequisite| self.meets(*prerequisite))
@@ -191,7 +191,7 @@ impl Settings {
         match prerequisite {
             Prerequisite::Fault(fault) => self.allows(fault),
             Prerequisite::AnyCrash => {
-                [FaultType::Crash, FaultType::CrashAll, FaultType::CrashPoint]
+                [FaultName::Crash, FaultName::CrashAll, FaultName::CrashPoint]
                     .into_iter()
                     .any(|crash| self.allows(crash))
             }
@@ -223,7 +223,7 @@ impl Settings {
 
         scenario.faults = self.faults(seed, scenario.cluster.layout().servers());
         add_client_faults(&mut scenario);
-        scenario.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        scenario.faults.retain(|fault| self.allows(fault.kind.fault_name()));
         scenario
     }
 
@@ -299,7 +299,7 @@ impl Settings {
         faults.extend(swarm::restarts(nodes, load_ms, &mut random("restarts")));
         faults.extend(swarm::stall(nodes, load_ms, self.client_timeout_us, &mut random("stall")));
         faults.extend(swarm::crash_point_and_long_tail(nodes, load_ms, &mut random("crash point")));
-        faults.retain(|fault| self.allows(fault.kind.fault_type()));
+        faults.retain(|fault| self.allows(fault.kind.fault_name()));
 
         for fault in &mut faults {
             if let FaultKind::Storm { loss, duplicate, .. } = &mut fault.kind {

@@ -9,7 +9,7 @@ use strum::VariantArray as _;
 
 use crate::{
     input::{
-        fault_table::FaultType,
+        fault_table::FaultName,
         scenario::{
             StoryStyle,
             validation::{Validation, invalid, within},
@@ -33,7 +33,7 @@ pub(super) enum Outage {
     Pause,
 }
 
-impl From<Outage> for FaultType {
+impl From<Outage> for FaultName {
     fn from(outage: Outage) -> Self {
         match outage {
             Outage::PowerFailure => Self::Crash,
@@ -73,7 +73,7 @@ pub(crate) struct Steering {
 }
 
 impl Steering {
-    pub(crate) fn weight(&self, fault: FaultType) -> u32 {
+    pub(crate) fn weight(&self, fault: FaultName) -> u32 {
         self.weights.iter().rfind(|(name, _)| fault.is_named(name)).map_or(1, |(_, weight)| *weight)
     }
 
@@ -91,7 +91,7 @@ impl Steering {
     }
 
     pub(crate) fn validate(&self) -> Validation {
-        let outages = || Outage::VARIANTS.iter().copied().map(FaultType::from);
+        let outages = || Outage::VARIANTS.iter().copied().map(FaultName::from);
         for (name, weight) in &self.weights {
             if !outages().any(|fault| fault.is_named(name)) {
                 let titles = outages().map(|fault| fault.title(StoryStyle::Causes));

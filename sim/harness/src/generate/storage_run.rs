@@ -8,8 +8,8 @@ use crate::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
-        fault_table::{FaultType, OnLoneNode},
-        plan::{Aiming, FileAiming, PlannedFault, PlannedKind},
+        fault_table::{FaultName, OnLoneNode},
+        plan::{Aiming, FileAiming, PlannedFault},
     },
     node::{role::Purpose, scenario::Plan},
     util::random::Random,
@@ -44,13 +44,13 @@ impl Settings {
             self.keep_only_crashes(plan, &mut random);
         }
 
-        if self.allows(FaultType::FileCrashPoint) && (is_alone || random.random_bool(CLUSTER_SHARE))
+        if self.allows(FaultName::FileCrashPoint) && (is_alone || random.random_bool(CLUSTER_SHARE))
         {
             let kill_percent = pick(&KILL_PERCENTS, &mut random);
             plan.extension.aimed.file_nodes.clone_from(&nodes);
             plan.extension.aimed.files = FileAiming {
                 hit_percent: pick(&HIT_PERCENTS, &mut random),
-                kill_percent: kill_percent * u32::from(self.allows(FaultType::ProcessCrash)),
+                kill_percent: kill_percent * u32::from(self.allows(FaultName::ProcessCrash)),
                 interval_us: if is_alone { ALONE_INTERVAL_US } else { CLUSTER_INTERVAL_US },
             };
         }
@@ -63,17 +63,17 @@ impl Settings {
         plan.faults.clear();
         plan.extension
             .faults
-            .retain(|fault| fault.kind.fault_type().row().alone == OnLoneNode::Kept);
+            .retain(|fault| fault.kind.fault_name().row().alone == OnLoneNode::Kept);
         plan.extension.aimed = Aiming::default();
 
         for _ in 0..random.random_range(1..=4_u32) {
             let at_us = random.random_range(0..plan.heal_at_ms * 1_000);
-            let mut kinds = vec![FaultKind::Crash(vec![1]).into()];
+            let mut kinds = vec![FaultKind::Crash(vec![1])];
             if random.random_bool(0.3) {
                 // A crash that begins while this fault is active kills only the process.
-                kinds.insert(0, PlannedKind::ProcessCrash(1));
+                kinds.insert(0, FaultKind::ProcessCrash(1));
             }
-            for kind in kinds.into_iter().filter(|kind| self.allows(kind.fault_type())) {
+            for kind in kinds.into_iter().filter(|kind| self.allows(kind.fault_name())) {
                 plan.extension.faults.push(PlannedFault::new(at_us, 1_000, kind));
             }
         }
@@ -82,7 +82,7 @@ impl Settings {
     pub(super) fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
         let load_us = plan.heal_at_ms * 1_000;
 
-        for fault in FaultType::all() {
+        for fault in FaultName::all() {
             let Source::FailingDisk(kind) = source(fault) else { continue };
             let mut random = Random::new(plan.seed, fault.name());
             if !self.allows(fault) || !random.random_bool(OPTIONAL_SHARE) {

@@ -1,16 +1,12 @@
 //! Faults that a scenario can inject.
-//!
-//! These types cannot grow. A new kind of fault is a variant of [`PlannedKind`](crate::low_level::plan::PlannedKind).
 
 use serde::{Deserialize, Serialize};
-use strum::{EnumDiscriminants, VariantArray};
 
-use crate::{
-    input::{
-        fault_table::FaultType,
-        scenario::validation::{MAX_MS, MAX_US, Validation, thousandths, within},
-    },
-    util::text::{TIED, count, length, nodes},
+pub use super::fault_table::FaultName;
+use super::{
+    fault_table::Timing,
+    scenario::validation::{MAX_MS, MAX_US, Validation, thousandths, within},
+    site::SiteFault,
 };
 
 /// A fault with its start time and duration.
@@ -21,18 +17,15 @@ pub struct Fault {
     pub at_ms: u64,
     /// The duration, in milliseconds. Every fault ends at the latest when the run heals.
     pub for_ms: u64,
-    /// The kind of fault.
+    /// The kind of fault, which must be [basic](FaultKind::is_basic).
     pub kind: FaultKind,
 }
 
 /// A kind of fault, with its parameters.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, EnumDiscriminants)]
-#[strum_discriminants(
-    name(FaultName),
-    derive(PartialOrd, Ord, Hash, VariantArray),
-    doc = "A kind of fault, without its parameters."
-)]
+// The event log hashes the position of a variant, so a new one goes last.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub enum FaultKind {
     /// Power failure of these nodes, which lose unsynced data. They restart when the fault ends.
     Crash(Vec<u32>),
@@ -80,208 +73,190 @@ pub enum FaultKind {
     LongTail,
     /// The node's wall clock jumps by this many microseconds, and jumps back when the fault ends.
     ClockJump(u32, i64),
-}
-
-impl FaultName {
-    /// Returns the name used in logs and tables.
-    pub fn name(self) -> &'static str {
-        FaultType::from(self).name()
-    }
-}
-
-impl From<FaultName> for &'static str {
-    fn from(fault: FaultName) -> Self {
-        fault.name()
-    }
-}
-
-impl From<&FaultName> for &'static str {
-    fn from(fault: &FaultName) -> Self {
-        fault.name()
-    }
-}
-
-impl From<FaultName> for FaultType {
-    fn from(fault: FaultName) -> Self {
-        match fault {
-            FaultName::Crash => Self::Crash,
-            FaultName::CrashAll => Self::CrashAll,
-            FaultName::CrashPoint => Self::CrashPoint,
-            FaultName::Rot => Self::Rot,
-            FaultName::FullDisk => Self::FullDisk,
-            FaultName::SlowDisk => Self::SlowDisk,
-            FaultName::Pause => Self::Pause,
-            FaultName::Stall => Self::Stall,
-            FaultName::Slow => Self::Slow,
-            FaultName::Partition => Self::Partition,
-            FaultName::OneWay => Self::OneWay,
-            FaultName::Flapping => Self::Flapping,
-            FaultName::Storm => Self::Storm,
-            FaultName::LongTail => Self::LongTail,
-            FaultName::ClockJump => Self::ClockJump,
-        }
-    }
+    /// Messages from the first set of nodes to the second queue up, and all arrive when the fault ends.
+    Clog(Vec<u32>, Vec<u32>),
+    /// No fsync of the node completes until the fault ends. The node keeps running.
+    StalledFsync(u32),
+    /// A crash of the node keeps a prefix of its unsynced records, which the seed chooses.
+    TornLog(u32),
+    /// A crash of the node ends only its process. The kernel closes its streams, refuses new ones, and keeps its page cache.
+    ProcessCrash(u32),
+    /// What the node writes to streams is cut into pieces at any byte, so that writes and the peer's reads are short.
+    Fragmentation(u32),
+    /// The node's tasks yield at any await and may be delayed there, as the seed chooses.
+    TaskReordering(u32),
+    /// All requests go to this node, as they do to a leader that the clients have found.
+    HotSpot(u32),
+    /// The first node's ends of its streams to the second are reset. The fault has no duration.
+    StreamReset(u32, u32),
+    /// A copy of an earlier message arrives. The fault has no duration.
+    LateDuplicate {
+        /// The sender.
+        from: u32,
+        /// The receiver.
+        to: u32,
+        /// The message is the last that was sent on the link by this time, in microseconds.
+        sent_us: u64,
+    },
+    /// The node crashes between two of its file operations, and restarts soon after. The rest of that step never happens.
+    FileCrashPoint {
+        /// The node.
+        node: u32,
+        /// The number of operations that change its files first, even across a restart.
+        operations: u32,
+        /// Whether only the process dies, so that the page cache survives.
+        is_kill: bool,
+    },
+    /// The node's next fsync of a file or a directory fails.
+    FailedFsync(u32),
+    /// A bit flips in one of the node's durable files. The fault has no duration.
+    Corruption(u32),
+    /// The node's program gets SIGTERM, and restarts once it has exited. The fault has no duration.
+    GracefulStop(u32),
+    /// Like [`GracefulStop`](Self::GracefulStop), but from then on the node starts its newer program.
+    Upgrade(u32),
+    /// The processes of these nodes die, and restart when the fault ends. Their kernels close their streams, and keep their page
+    /// caches.
+    Kill(Vec<u32>),
+    /// Single threads of the node's program are delayed at places that the seed draws, while the others go on.
+    ThreadStalls(u32),
+    /// A fault waits for a place in a program's code.
+    AtSite(SiteFault),
+    /// One thread of the node's program is delayed at one place, which the line describes. No other stalls are drawn meanwhile.
+    ListedStall(u32, String),
+    /// Both ends of one stream are reset, and the others between the two nodes go on. The fault has no duration.
+    ConnectionReset {
+        /// The sender of a segment of the stream.
+        from: u32,
+        /// Its receiver.
+        to: u32,
+        /// The segment is the last that was sent on the link by this time, in microseconds.
+        sent_us: u64,
+    },
+    /// The timers of these nodes are late by up to an eighth of their lengths, and at most 100 ms. Those that are due close
+    /// together may then fire at one instant, in an order that the seed chooses.
+    TimerSlack(Vec<u32>),
 }
 
 impl FaultKind {
     /// Returns the name used in logs and tables.
     pub fn name(&self) -> &'static str {
-        FaultName::from(self).name()
+        self.fault_name().name()
     }
 
-    pub(crate) fn fault_type(&self) -> FaultType {
-        FaultName::from(self).into()
-    }
-
-    /// Returns the nodes that the fault names explicitly.
-    pub fn nodes(&self) -> Vec<u32> {
+    /// Returns the kind without its parameters.
+    pub fn fault_name(&self) -> FaultName {
         match self {
-            FaultKind::Crash(nodes)
-            | FaultKind::Partition(nodes)
-            | FaultKind::Flapping(nodes, _) => nodes.clone(),
-            FaultKind::OneWay(from, to) => from.iter().chain(to).copied().collect(),
-            FaultKind::CrashPoint { node, .. }
-            | FaultKind::Rot(node)
-            | FaultKind::FullDisk(node)
-            | FaultKind::SlowDisk(node, _)
-            | FaultKind::Pause(node)
-            | FaultKind::Stall(node)
-            | FaultKind::Slow(node, _)
-            | FaultKind::ClockJump(node, _) => vec![*node],
-            FaultKind::CrashAll | FaultKind::Storm { .. } | FaultKind::LongTail => Vec::new(),
+            Self::Crash(..) => FaultName::Crash,
+            Self::CrashAll => FaultName::CrashAll,
+            Self::CrashPoint { .. } => FaultName::CrashPoint,
+            Self::Rot(..) => FaultName::Rot,
+            Self::FullDisk(..) => FaultName::FullDisk,
+            Self::SlowDisk(..) => FaultName::SlowDisk,
+            Self::Pause(..) => FaultName::Pause,
+            Self::Stall(..) => FaultName::Stall,
+            Self::Slow(..) => FaultName::Slow,
+            Self::Partition(..) => FaultName::Partition,
+            Self::OneWay(..) => FaultName::OneWay,
+            Self::Flapping(..) => FaultName::Flapping,
+            Self::Storm { .. } => FaultName::Storm,
+            Self::LongTail => FaultName::LongTail,
+            Self::ClockJump(..) => FaultName::ClockJump,
+            Self::Clog(..) => FaultName::Clog,
+            Self::StalledFsync(_) => FaultName::StalledFsync,
+            Self::TornLog(_) => FaultName::TornLog,
+            Self::ProcessCrash(_) | Self::Kill(_) => FaultName::ProcessCrash,
+            Self::Fragmentation(_) => FaultName::Fragmentation,
+            Self::TaskReordering(_) => FaultName::TaskReordering,
+            Self::HotSpot(_) => FaultName::HotSpot,
+            Self::StreamReset(..) | Self::ConnectionReset { .. } => FaultName::StreamReset,
+            Self::LateDuplicate { .. } => FaultName::LateDuplicate,
+            Self::FileCrashPoint { .. } => FaultName::FileCrashPoint,
+            Self::FailedFsync(_) => FaultName::FailedFsync,
+            Self::Corruption(_) => FaultName::Corruption,
+            Self::GracefulStop(_) => FaultName::GracefulStop,
+            Self::Upgrade(_) => FaultName::Upgrade,
+            Self::ThreadStalls(_) | Self::ListedStall(..) => FaultName::ThreadStall,
+            Self::AtSite(_) => FaultName::AtSite,
+            Self::TimerSlack(_) => FaultName::TimerSlack,
         }
+    }
+
+    /// Returns whether the kind is among [`FaultName::BASIC`].
+    pub fn is_basic(&self) -> bool {
+        FaultName::BASIC.contains(&self.fault_name())
     }
 
     /// Returns whether the fault is a partition, in at least one direction. The operator is informed while one is
     /// active.
     pub fn is_partition(&self) -> bool {
-        match FaultName::from(self) {
-            FaultName::Partition | FaultName::OneWay | FaultName::Flapping => true,
-            FaultName::Crash
-            | FaultName::CrashAll
-            | FaultName::CrashPoint
-            | FaultName::LongTail
-            | FaultName::Rot
-            | FaultName::FullDisk
-            | FaultName::SlowDisk
-            | FaultName::Pause
-            | FaultName::Stall
-            | FaultName::Slow
-            | FaultName::Storm
-            | FaultName::ClockJump => false,
+        matches!(self, Self::Partition(_) | Self::OneWay(..) | Self::Flapping(..))
+    }
+
+    /// Returns whether the fault is a single event, and so has no end.
+    pub(crate) fn is_instantaneous(&self) -> bool {
+        self.fault_name().row().timing == Timing::Event
+    }
+
+    /// Returns the nodes that the fault names explicitly.
+    pub fn nodes(&self) -> Vec<u32> {
+        match self {
+            Self::Crash(nodes)
+            | Self::Partition(nodes)
+            | Self::Flapping(nodes, _)
+            | Self::Kill(nodes)
+            | Self::TimerSlack(nodes)
+            | Self::AtSite(SiteFault { nodes, .. }) => nodes.clone(),
+            Self::OneWay(from, to) | Self::Clog(from, to) => [&from[..], to].concat(),
+            Self::StreamReset(from, to)
+            | Self::LateDuplicate { from, to, .. }
+            | Self::ConnectionReset { from, to, .. } => vec![*from, *to],
+            Self::CrashPoint { node, .. }
+            | Self::Rot(node)
+            | Self::FullDisk(node)
+            | Self::SlowDisk(node, _)
+            | Self::Pause(node)
+            | Self::Stall(node)
+            | Self::Slow(node, _)
+            | Self::ClockJump(node, _)
+            | Self::StalledFsync(node)
+            | Self::TornLog(node)
+            | Self::ProcessCrash(node)
+            | Self::Fragmentation(node)
+            | Self::HotSpot(node)
+            | Self::FileCrashPoint { node, .. }
+            | Self::FailedFsync(node)
+            | Self::Corruption(node)
+            | Self::GracefulStop(node)
+            | Self::Upgrade(node)
+            | Self::ThreadStalls(node)
+            | Self::ListedStall(node, _)
+            | Self::TaskReordering(node) => vec![*node],
+            Self::CrashAll | Self::Storm { .. } | Self::LongTail => Vec::new(),
         }
     }
 
-    /// Checks that the fault's parameters are in range.
-    pub(crate) fn check(&self) -> Validation {
+    /// Checks that the parameters of a fault that begins at `at_us` are in range.
+    pub(super) fn check(&self, at_us: u64) -> Validation {
         let max_us = i64::try_from(MAX_US).expect("one hour fits in i64");
         match self {
-            FaultKind::Flapping(_, period_ms) => {
+            Self::Flapping(_, period_ms) => {
                 within("a flapping partition's period", *period_ms, 1..=MAX_MS)
             }
-            FaultKind::Slow(_, by_us) => within("a slow node's delay", *by_us, 0..=MAX_US),
-            FaultKind::SlowDisk(_, by_us) => within("a slow disk's delay", *by_us, 0..=MAX_US),
-            FaultKind::ClockJump(_, by_us) => within("a clock's jump", *by_us, -max_us..=max_us),
-            FaultKind::Storm { loss, duplicate, reorder } => {
+            Self::Slow(_, by_us) => within("a slow node's delay", *by_us, 0..=MAX_US),
+            Self::SlowDisk(_, by_us) => within("a slow disk's delay", *by_us, 0..=MAX_US),
+            Self::ClockJump(_, by_us) => within("a clock's jump", *by_us, -max_us..=max_us),
+            Self::Storm { loss, duplicate, reorder } => {
                 thousandths("a storm's", *loss, *duplicate, *reorder)
             }
-            FaultKind::Crash(_)
-            | FaultKind::CrashAll
-            | FaultKind::CrashPoint { .. }
-            | FaultKind::LongTail
-            | FaultKind::Rot(_)
-            | FaultKind::FullDisk(_)
-            | FaultKind::Pause(_)
-            | FaultKind::Stall(_)
-            | FaultKind::Partition(_)
-            | FaultKind::OneWay(..) => Ok(()),
+            Self::LateDuplicate { sent_us, .. } => {
+                within("a late duplicate's sent_us", *sent_us, 0..=at_us)
+            }
+            Self::ConnectionReset { sent_us, .. } => {
+                within("a reset's sent_us", *sent_us, 0..=at_us)
+            }
+            Self::AtSite(fault) => fault.check(),
+            _ => Ok(()),
         }
     }
-
-    /// Describes the start of the fault, for a story.
-    pub fn beginning(&self) -> String {
-        match self {
-            FaultKind::Crash(crashed) => {
-                format!("crash of {}, losing unsynced data", nodes(crashed))
-            }
-            FaultKind::CrashAll => "crash of all nodes, losing unsynced data".into(),
-            FaultKind::CrashPoint { node, steps, outputs } => {
-                let steps = count(*steps, "more step");
-                let outputs = count(*outputs, "output");
-                format!("n{node} will crash after {steps} and {outputs} of the next step")
-            }
-            FaultKind::LongTail => "long-tailed latency on all links".into(),
-            FaultKind::Rot(node) => format!("n{node} shuts down for disk corruption"),
-            FaultKind::FullDisk(node) => format!("n{node}'s disk is full"),
-            FaultKind::SlowDisk(node, by_us) => {
-                format!("n{node}'s disk is slow: each fsync takes {} longer", length(*by_us))
-            }
-            FaultKind::Pause(node) => format!("n{node} paused"),
-            FaultKind::Stall(node) => {
-                format!("n{node} paused, with each client's next request waiting in its socket")
-            }
-            FaultKind::Slow(node, by_us) => {
-                let by = length(*by_us);
-                format!("n{node} is slow: messages to and from it take {by} longer")
-            }
-            FaultKind::Partition(side) => {
-                format!("partition: {} isolated from all other nodes", nodes(side))
-            }
-            FaultKind::OneWay(from, to) => {
-                format!(
-                    "one-way partition: messages from {} to {} are dropped",
-                    nodes(from),
-                    nodes(to)
-                )
-            }
-            FaultKind::Flapping(side, period_ms) => {
-                let side = nodes(side);
-                let every = length(period_ms * 1_000);
-                format!(
-                    "flapping partition: {side} isolated from all other nodes, toggling every {every}"
-                )
-            }
-            FaultKind::Storm { loss, duplicate, reorder } => {
-                let fates = [(*loss, "lost"), (*duplicate, "duplicated"), (*reorder, "reordered")];
-                format!("lossy network: an extra {}", shares(fates))
-            }
-            FaultKind::ClockJump(node, by_us) => {
-                let direction = if *by_us < 0 { "back" } else { "forward" };
-                format!("n{node}'s clock jumps {direction} by {}", length(by_us.unsigned_abs()))
-            }
-        }
-    }
-
-    /// Describes the end of the fault, for a story.
-    pub fn ending(&self) -> String {
-        match self {
-            FaultKind::Crash(crashed) => format!("{} may restart", nodes(crashed)),
-            FaultKind::CrashAll => "all nodes may restart".into(),
-            FaultKind::CrashPoint { node, .. } => format!("n{node}'s crash point is disarmed"),
-            FaultKind::LongTail => "long-tailed latency ends".into(),
-            FaultKind::Rot(node) => format!("n{node} may restart"),
-            FaultKind::FullDisk(node) => format!("n{node}'s disk is no longer full"),
-            FaultKind::SlowDisk(node, _) => format!("n{node}'s disk is no longer slow"),
-            FaultKind::Pause(node) | FaultKind::Stall(node) => format!("n{node} resumed"),
-            FaultKind::Slow(node, _) => format!("n{node} is no longer slow"),
-            FaultKind::Partition(side) => format!("the partition of {} ends", nodes(side)),
-            FaultKind::OneWay(from, to) => {
-                format!("the one-way partition from {} to {} ends", nodes(from), nodes(to))
-            }
-            FaultKind::Flapping(side, _) => {
-                format!("the flapping partition of {} ends", nodes(side))
-            }
-            FaultKind::Storm { .. } => "the network is no longer lossy".into(),
-            FaultKind::ClockJump(node, _) => format!("n{node}'s clock jump is reverted"),
-        }
-    }
-}
-
-/// Formats the nonzero rates, given in thousandths, as labelled percentages.
-fn shares(rates: [(u32, &str); 3]) -> String {
-    let nonzero = rates.into_iter().filter(|(per_mille, _)| *per_mille > 0);
-    let shares =
-        nonzero.map(|(share, fate)| format!("{}.{}{TIED}% {fate}", share / 10, share % 10));
-    let shares: Vec<String> = shares.collect();
-    if shares.is_empty() { "0 %".into() } else { shares.join(", ") }
 }

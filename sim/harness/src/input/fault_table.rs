@@ -1,15 +1,16 @@
 //! The table of faults, from which generators, runs and summaries take their rules.
 
-/// Defines [`FaultType`] and its rows from one list, so that no type lacks a row, and no row a column.
+/// Defines [`FaultName`] and its rows from one list, so that no type lacks a row, and no row a column.
 macro_rules! fault_table {
     ($(
         $type:ident $name:literal $default:ident $nodes:ident $timing:ident $roles:ident $alone:ident
         [$($prerequisite:ident $(($other:ident))?),*]
     )*) => {
-        /// Any kind of fault, without its parameters.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::VariantArray)]
-        pub(crate) enum FaultType {
-            $($type,)*
+        /// A kind of fault, without its parameters.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::VariantArray)]
+        #[non_exhaustive]
+        pub enum FaultName {
+            $(#[doc = concat!("The fault \"", $name, "\".")] $type,)*
         }
 
         static ROWS: &[Row] = &[$(Row {
@@ -19,7 +20,7 @@ macro_rules! fault_table {
             timing: Timing::$timing,
             roles: RoleRule::$roles,
             alone: OnLoneNode::$alone,
-            prerequisites: &[$(Prerequisite::$prerequisite $((FaultType::$other))?),*],
+            prerequisites: &[$(Prerequisite::$prerequisite $((FaultName::$other))?),*],
         },)*];
     };
 }
@@ -62,7 +63,11 @@ fault_table! {
     TimerSlack     "timer slack"                   On      Programs   Span   Pausable  Dropped [Fault(Pause)]
 }
 
-impl FaultType {
+impl FaultName {
+    /// The kinds that a scenario can list without a plan, and of which an operator is informed. They are the table's first rows.
+    pub const BASIC: &[Self] =
+        <Self as strum::VariantArray>::VARIANTS.split_at(Self::Clog as usize).0;
+
     /// Iterates over all types, in the order of the table.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         <Self as strum::VariantArray>::VARIANTS.iter().copied()
@@ -77,7 +82,8 @@ impl FaultType {
         &ROWS[self as usize]
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    /// Returns the name used in options, logs and tables.
+    pub fn name(self) -> &'static str {
         self.row().name
     }
 }
@@ -157,7 +163,7 @@ pub(crate) enum OnLoneNode {
 #[derive(Clone, Copy)]
 pub(crate) enum Prerequisite {
     /// This fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
-    Fault(FaultType),
+    Fault(FaultName),
     /// Some kind of crash is on.
     AnyCrash,
     /// Links may duplicate messages.

@@ -1,12 +1,12 @@
 //! The names of faults in text for people. They may change, unlike those of the table.
 
-use super::{fault_table::FaultType, scenario::StoryStyle};
+use super::{fault_table::FaultName, scenario::StoryStyle};
 
 /// The two kinds of crash.
 pub(crate) const POWER_FAILURE: &str = "power failure";
 pub(crate) const KILL: &str = "kill";
 
-impl FaultType {
+impl FaultName {
     /// Returns the name that people read, which is that of the stories. Those of programs distinguish the kinds of crash.
     pub(crate) fn title(self, style: StoryStyle) -> &'static str {
         match (self, style) {
@@ -33,7 +33,7 @@ impl FaultType {
 
 /// Returns the title of a fault that a tally has counted. A system's own faults keep their names.
 pub(crate) fn title_of(name: &str, style: StoryStyle) -> &str {
-    FaultType::all().find(|fault| fault.name() == name).map_or(name, |fault| fault.title(style))
+    FaultName::all().find(|fault| fault.name() == name).map_or(name, |fault| fault.title(style))
 }
 
 #[cfg(test)]
@@ -42,10 +42,10 @@ mod tests {
 
     #[test]
     fn name_identifies_one_type() {
-        for fault in FaultType::all() {
+        for fault in FaultName::all() {
             let titles = [StoryStyle::Events, StoryStyle::Causes].map(|style| fault.title(style));
             for name in titles.into_iter().chain([fault.name()]) {
-                let named = FaultType::all().filter(|other| other.is_named(name));
+                let named = FaultName::all().filter(|other| other.is_named(name));
                 assert_eq!(Vec::from_iter(named), [fault]);
             }
         }

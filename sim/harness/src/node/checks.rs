@@ -19,7 +19,7 @@ use crate::{
         violation::Violation,
     },
     explore::sweep::DETERMINISM,
-    input::fault_table::{FaultType, NodeKinds},
+    input::fault_table::{FaultName, NodeKinds},
     platform::{
         exports::Exports,
         limits::{MAX_EFFECTS, MAX_STEPS},
@@ -200,7 +200,7 @@ impl Checks {
     }
 
     /// Returns whether a fault may apply to the nodes of the test.
-    pub(crate) fn may_get(&self, fault: FaultType) -> bool {
+    pub(crate) fn may_get(&self, fault: FaultName) -> bool {
         match fault.row().nodes {
             // Only a run shows whether the nodes use files or timers.
             NodeKinds::All | NodeKinds::Files | NodeKinds::Timers => true,

@@ -6,8 +6,7 @@ use super::role::{Purpose, RoleOptions};
 use crate::{
     input::{
         fault::FaultKind,
-        fault_table::{FaultType, RoleRule},
-        plan::PlannedKind,
+        fault_table::{FaultName, RoleRule},
     },
     platform::topology::{NodeId, Topology},
 };
@@ -106,7 +105,7 @@ impl Layout<'_> {
     }
 
     /// Returns whether the roles permit a fault of this type on all of `nodes`.
-    fn permits(&self, fault: FaultType, nodes: &[NodeId]) -> bool {
+    fn permits(&self, fault: FaultName, nodes: &[NodeId]) -> bool {
         nodes.iter().all(|&node| match fault.row().roles {
             RoleRule::Any | RoleRule::Converted => true,
             RoleRule::Crashable => self.may_crash(node),
@@ -116,7 +115,7 @@ impl Layout<'_> {
     }
 
     /// Returns the part of a fault that the roles permit, if any.
-    pub(crate) fn restrict_basic(&self, kind: FaultKind) -> Option<FaultKind> {
+    pub(crate) fn restrict(&self, kind: FaultKind) -> Option<FaultKind> {
         let crash = |mut nodes: Vec<NodeId>| {
             nodes.retain(|node| self.may_crash(*node));
             (!nodes.is_empty()).then_some(FaultKind::Crash(nodes))
@@ -129,15 +128,7 @@ impl Layout<'_> {
             FaultKind::Stall(node) if !self.may_attract_requests(node) => {
                 Some(FaultKind::Pause(node))
             }
-            _ => self.permits(kind.fault_type(), &kind.nodes()).then_some(kind),
-        }
-    }
-
-    /// Like [`restrict_basic`](Self::restrict_basic), for a fault of any kind.
-    pub(crate) fn restrict(&self, kind: PlannedKind) -> Option<PlannedKind> {
-        match kind {
-            PlannedKind::Basic(kind) => self.restrict_basic(kind).map(PlannedKind::Basic),
-            _ => self.permits(kind.fault_type(), &kind.nodes()).then_some(kind),
+            _ => self.permits(kind.fault_name(), &kind.nodes()).then_some(kind),
         }
     }
 }

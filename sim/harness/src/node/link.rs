@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     disk::volume::Volume,
-    input::plan::PlannedKind,
+    input::fault::FaultKind,
     platform::{
         fs::path::set_volume_of_step, limits::MAX_EFFECTS, site::ConfigValue, topology::NodeId,
     },
@@ -129,8 +129,8 @@ pub(crate) enum Command {
     /// Reports that a client's function has returned.
     EndSession(Result<(), String>),
     Request(NodeId, BoxedRequest, Slot<Outcome<BoxedValue>>),
-    BeginFault(PlannedKind),
-    EndFault(PlannedKind),
+    BeginFault(FaultKind),
+    EndFault(FaultKind),
     Start(NodeId),
     Stop(NodeId),
     Wipe(NodeId),

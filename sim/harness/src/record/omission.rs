@@ -1,6 +1,6 @@
 //! The parts of a plan that have not happened in its run.
 
-use crate::input::plan::PlannedKind;
+use crate::input::fault::FaultKind;
 
 /// The reason for an entry whose time comes too late.
 pub(crate) const AFTER_HEALING: &str = "the faults heal first";
@@ -18,7 +18,7 @@ pub(crate) struct Omission {
 }
 
 pub(crate) enum Subject {
-    Fault(PlannedKind),
+    Fault(FaultKind),
     /// The description of an action, an administrative step, or some requests.
     Work(String),
 }

@@ -9,8 +9,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::input::{
-    fault::FaultName, fault_table::FaultType, fault_titles::title_of, network::MessageCounter,
-    scenario::StoryStyle,
+    fault::FaultName, fault_titles::title_of, network::MessageCounter, scenario::StoryStyle,
 };
 
 /// The prefix of the checks that count the faults at each site of a program. A report shows only their totals.
@@ -95,7 +94,7 @@ impl CoverageAssertion {
 
     /// Returns a coverage assertion for every fault, message fate and event that the harness counts.
     pub fn all() -> Vec<Self> {
-        let faults = FaultName::VARIANTS.iter().map(|fault| Self::new(Topic::Fault, fault.name()));
+        let faults = FaultName::BASIC.iter().map(|fault| Self::new(Topic::Fault, fault.name()));
         let fates =
             MessageCounter::VARIANTS.iter().map(|fate| Self::new(Topic::Message, fate.name()));
         let events =
@@ -152,7 +151,7 @@ impl Tally {
 
     /// Returns the number of faults. A hot spot only directs requests, so it does not count.
     pub(crate) fn faults(&self) -> u64 {
-        self.total(Topic::Fault) - self.count(Topic::Fault, FaultType::HotSpot.name())
+        self.total(Topic::Fault) - self.count(Topic::Fault, FaultName::HotSpot.name())
     }
 
     /// Adds all counters of `other` to this tally.
@@ -268,7 +267,7 @@ mod tests {
     #[test]
     fn default_assertions_cover_every_fault_and_message_outcome() {
         let all =
-            FaultName::VARIANTS.len() + MessageCounter::VARIANTS.len() + Sometimes::VARIANTS.len();
+            FaultName::BASIC.len() + MessageCounter::VARIANTS.len() + Sometimes::VARIANTS.len();
         assert_eq!(CoverageAssertion::all().len(), all);
         assert_eq!(Tally::default().missing(&CoverageAssertion::all()).len(), all);
     }

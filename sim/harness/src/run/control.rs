@@ -6,10 +6,7 @@ use std::ops::Range;
 use super::{Control, Origin, Phase, Run};
 use crate::{
     events::log::Event,
-    input::{
-        plan::{PlannedFault, PlannedKind},
-        scenario::validation::MAX_US,
-    },
+    input::{fault::FaultKind, plan::PlannedFault, scenario::validation::MAX_US},
     interface::system::RecordedOperationOf,
     record::history::Outcome,
     run::property::HasProperties,
@@ -117,21 +114,21 @@ impl<S: HasProperties> Run<'_, S> {
 
     /// Begins a fault that lasts until [`end_open_fault`](Self::end_open_fault), or until the run heals. It does
     /// nothing if such a fault is active.
-    pub(crate) fn begin_open_fault(&mut self, kind: PlannedKind) {
+    pub(crate) fn begin_open_fault(&mut self, kind: FaultKind) {
         if self.phase == Phase::Load && self.active_fault(&kind).is_none() {
             let fault = PlannedFault::new(self.world.at(), MAX_US, kind);
             self.planned_fault_begins(fault, Origin::Run);
         }
     }
 
-    pub(crate) fn end_open_fault(&mut self, kind: &PlannedKind) {
+    pub(crate) fn end_open_fault(&mut self, kind: &FaultKind) {
         if let Some(index) = self.active_fault(kind) {
             self.fault_ends(index);
             self.handle_replies();
         }
     }
 
-    fn active_fault(&self, kind: &PlannedKind) -> Option<usize> {
+    fn active_fault(&self, kind: &FaultKind) -> Option<usize> {
         self.faults.iter().position(|fault| fault.is_active && fault.kind == *kind)
     }
 

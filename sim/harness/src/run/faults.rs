@@ -6,7 +6,7 @@ use crate::{
     input::{
         fault::FaultKind,
         fault_table::Timing,
-        plan::{MAX_FAULTS, PlannedFault, PlannedKind},
+        plan::{MAX_FAULTS, PlannedFault},
     },
     record::{fault_log::Ending, history::Outcome, omission::NOT_PERMITTED, tally::Topic},
     run::{operator::Operator as _, property::HasProperties},
@@ -48,7 +48,7 @@ impl<S: HasProperties> Run<'_, S> {
     /// Begins the faults at time zero that apply to the nodes' starts too.
     pub(super) fn begin_initial_faults(&mut self) {
         let is_initial = |(fault, _): &(PlannedFault, Origin)| {
-            fault.at_us == 0 && fault.kind.fault_type().row().timing == Timing::Early
+            fault.at_us == 0 && fault.kind.fault_name().row().timing == Timing::Early
         };
         while let Some(index) = self.agenda.iter().position(is_initial) {
             let (fault, origin) = self.agenda.remove(index).expect("the index is in the agenda");
@@ -86,20 +86,20 @@ impl<S: HasProperties> Run<'_, S> {
         self.world.log_fault(index, &kind);
 
         // A fault at a site counts by its effect, if it has one.
-        if !matches!(kind, PlannedKind::AtSite(_)) {
+        if !matches!(kind, FaultKind::AtSite(_)) {
             self.world.tally.add(Topic::Fault, kind.name());
         }
 
-        if let Some(basic) = kind.basic() {
-            self.world.record(&Event::FaultBegan(basic));
-            self.apply(index, basic, true);
-            self.operator.fault_began(&mut self.world, basic);
-            if let FaultKind::Flapping(_, period_ms) = basic {
+        if kind.is_basic() {
+            self.world.record(&Event::FaultBegan(&kind));
+            self.apply(index, &kind, true);
+            self.operator.fault_began(&mut self.world, &kind);
+            if let FaultKind::Flapping(_, period_ms) = kind {
                 self.world.wake(at + period_ms * 1_000, Wake::Flap(index, false));
             }
         } else {
             self.world.log.record_line(at, &format!("fault begins: {kind:?}"));
-            self.apply_planned(&kind, true);
+            self.apply(index, &kind, true);
         }
 
         self.world.wake(at + self.faults[index].for_us, Wake::FaultEnds(index));
@@ -115,16 +115,16 @@ impl<S: HasProperties> Run<'_, S> {
         let at = self.world.at();
         self.examine_ending(index);
         self.world.log_ending(Ending::Fault(index));
-        if let Some(basic) = kind.basic() {
-            self.world.record(&Event::FaultEnded(basic));
-            // A flapping partition that is off has nothing to revert.
-            if !self.faults[index].is_off {
-                self.apply(index, basic, false);
-            }
+        if kind.is_basic() {
+            self.world.record(&Event::FaultEnded(&kind));
         } else {
             self.world.log.record_line(at, &format!("fault ends: {kind:?}"));
             self.world.log.annotate(at, || Annotation::FaultEnded(kind.clone()));
-            self.apply_planned(&kind, false);
+        }
+
+        // A flapping partition that is off has nothing to revert.
+        if !self.faults[index].is_off {
+            self.apply(index, &kind, false);
         }
     }
 
@@ -132,7 +132,7 @@ impl<S: HasProperties> Run<'_, S> {
     pub(super) fn flap(&mut self, index: usize, on: bool) {
         let fault = &mut self.faults[index];
         if fault.is_active
-            && let Some(FaultKind::Flapping(side, period_ms)) = fault.kind.basic()
+            && let FaultKind::Flapping(side, period_ms) = &fault.kind
         {
             self.world.network.isolate(side, on);
             fault.is_off = !on;
@@ -141,14 +141,7 @@ impl<S: HasProperties> Run<'_, S> {
         }
     }
 
-    fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
-        let PlannedKind::Kill(nodes) = kind else { return self.world.apply_planned(kind, on) };
-        for node in nodes.iter().copied() {
-            if on { self.crash(node, CrashKind::Process) } else { self.world.restart(node) }
-        }
-    }
-
-    /// Applies (`on`) or reverts a fault of a basic kind.
+    /// Applies (`on`) or reverts a fault.
     fn apply(&mut self, index: usize, kind: &FaultKind, on: bool) {
         let sign = if on { 1 } else { -1 };
 
@@ -199,6 +192,12 @@ impl<S: HasProperties> Run<'_, S> {
                 self.world.network.storm(by(*loss), by(*duplicate), by(*reorder));
             }
             FaultKind::ClockJump(node, by_us) => self.world.jump(*node, sign * by_us),
+            FaultKind::Kill(nodes) => {
+                for node in nodes.iter().copied() {
+                    if on { self.crash(node, CrashKind::Process) } else { self.world.restart(node) }
+                }
+            }
+            _ => self.world.apply_planned(kind, on),
         }
     }
 
@@ -232,8 +231,7 @@ impl<S: HasProperties> Run<'_, S> {
 
     /// Returns whether any partition is active.
     pub(super) fn is_partitioned(&self) -> bool {
-        let active = self.faults.iter().filter(|fault| fault.is_active);
-        active.filter_map(|fault| fault.kind.basic()).any(FaultKind::is_partition)
+        self.faults.iter().any(|fault| fault.is_active && fault.kind.is_partition())
     }
 
     /// Fails a node permanently, with the loss of its disk.

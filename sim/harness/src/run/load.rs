@@ -3,7 +3,7 @@
 use super::{Phase, Run};
 use crate::{
     check::violation::Violation,
-    input::plan::PlannedKind,
+    input::fault::FaultKind,
     run::{operator::Operator as _, property::HasProperties},
     world::{MISUSE, Wake},
 };
@@ -63,7 +63,7 @@ impl<S: HasProperties> Run<'_, S> {
         let operations = self.scenario.operations.iter().map(|operation| operation.node);
         let basic = self.faults.iter().map(|fault| &fault.kind);
         let planned = self.agenda.iter().map(|(fault, _)| &fault.kind);
-        let mut named = operations.chain(basic.chain(planned).flat_map(PlannedKind::nodes));
+        let mut named = operations.chain(basic.chain(planned).flat_map(FaultKind::nodes));
 
         let node = named.find(|node| self.world.hosts.get(*node).is_none())?;
         Some(format!("the scenario refers to n{node}, which does not exist"))

@@ -38,7 +38,10 @@ pub use self::verdict::Verdict;
 use crate::{
     check::violation::Violation,
     events::log::{Event, Log},
-    input::plan::{Extension, Plan, PlannedFault, PlannedKind},
+    input::{
+        fault::FaultKind,
+        plan::{Extension, Plan, PlannedFault},
+    },
     interface::system::{PlanOf, RecordedOperationOf, ScenarioOf},
     record::tally::Topic,
     run::{operator::Operator as _, property::HasProperties},
@@ -103,7 +106,7 @@ enum Origin {
 
 /// The state of a fault of the scenario, or of a planned one that has begun.
 struct FaultState {
-    kind: PlannedKind,
+    kind: FaultKind,
     for_us: u64,
     origin: Origin,
     is_active: bool,
@@ -118,7 +121,7 @@ struct FaultState {
 }
 
 impl FaultState {
-    fn new(kind: PlannedKind, for_us: u64, origin: Origin) -> Self {
+    fn new(kind: FaultKind, for_us: u64, origin: Origin) -> Self {
         Self {
             kind,
             for_us,
@@ -254,11 +257,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
 
         // The scenario's faults have their states from the start. A planned fault gets one when it begins.
         let faults = scenario.faults.iter().map(|fault| {
-            FaultState::new(
-                fault.kind.clone().into(),
-                fault.for_ms.saturating_mul(1_000),
-                Origin::Plan,
-            )
+            FaultState::new(fault.kind.clone(), fault.for_ms.saturating_mul(1_000), Origin::Plan)
         });
         let mut agenda = extension.faults.clone();
         agenda.sort_by_key(|fault| fault.at_us);
@@ -430,7 +429,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
     /// Checks the properties of the run so far, unless it has already failed.
     fn check_properties(&mut self) {
         let flapped = self.faults.iter().filter(|fault| fault.has_flapped);
-        let flapped: Vec<_> = flapped.filter_map(|fault| fault.kind.basic()).collect();
+        let flapped: Vec<_> = flapped.map(|fault| &fault.kind).collect();
         self.operator.over(&mut self.world, &flapped);
 
         if self.violation.is_none() {

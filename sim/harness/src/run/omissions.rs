@@ -2,7 +2,7 @@
 
 use super::{Origin, Run};
 use crate::{
-    input::plan::PlannedKind,
+    input::fault::FaultKind,
     record::omission::{AFTER_HEALING, NODE_DOWN},
     run::property::HasProperties,
 };
@@ -12,7 +12,7 @@ impl<S: HasProperties> Run<'_, S> {
     pub(super) fn omit(
         &mut self,
         at_us: u64,
-        kind: &PlannedKind,
+        kind: &FaultKind,
         origin: Origin,
         reason: &'static str,
     ) {
@@ -62,7 +62,7 @@ impl<S: HasProperties> Run<'_, S> {
 
         let now_us = self.world.at();
         for fault in self.scenario.faults.iter().filter(|fault| fault.at_ms * 1_000 > now_us) {
-            self.world.omit_fault(fault.at_ms * 1_000, &fault.kind.clone().into(), AFTER_HEALING);
+            self.world.omit_fault(fault.at_ms * 1_000, &fault.kind, AFTER_HEALING);
         }
         self.world.omit_conditional_crashes();
     }

@@ -1,10 +1,7 @@
 //! The simulated operator: sends administrative requests, starts more processes, and detects convergence.
 
 use crate::{
-    input::{
-        fault::FaultKind,
-        plan::{PlannedFault, PlannedKind},
-    },
+    input::{fault::FaultKind, plan::PlannedFault},
     interface::system::{RecordedOperationOf, ScenarioOf, System},
     world::{World, invariant::HasInvariants},
 };
@@ -80,7 +77,7 @@ pub trait Operator<S: HasInvariants>: Sized {
 
     /// Returns the part of an aimed fault that the cluster permits, if any.
     #[doc(hidden)]
-    fn restrict_fault(&self, kind: PlannedKind) -> Option<PlannedKind> {
+    fn restrict_fault(&self, kind: FaultKind) -> Option<FaultKind> {
         Some(kind)
     }
 

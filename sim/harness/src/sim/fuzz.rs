@@ -72,7 +72,7 @@ impl Generator for Plans<'_> {
 
         let mut wrong_clocks = BTreeSet::new();
         let mut allows_fault = |kind: &FaultKind| match *kind {
-            _ if !settings.allows(kind.fault_type()) => false,
+            _ if !settings.allows(kind.fault_name()) => false,
             FaultKind::Rot(_) | FaultKind::FullDisk(_) => false,
             FaultKind::SlowDisk(..) => has_gray_failures,
             FaultKind::Storm { loss, duplicate, .. } => {
@@ -95,7 +95,7 @@ impl Generator for Plans<'_> {
         let allows_planned = |fault| has_gray_failures && settings.allows(fault);
 
         plan.faults.iter().all(|fault| allows_fault(&fault.kind))
-            && plan.planned_faults().iter().all(|fault| allows_planned(fault.kind.fault_type()))
+            && plan.planned_faults().iter().all(|fault| allows_planned(fault.kind.fault_name()))
             && plan.extension.fates.iter().all(|sent| allows_fate(sent.fate))
     }
 }

@@ -13,7 +13,7 @@ use std::{
 use super::{progress::Progress, simulation::Simulation};
 use crate::{
     explore::sweep::SweepResult,
-    input::{fault_table::FaultType, plan::PlannedKind},
+    input::{fault::FaultKind, fault_table::FaultName},
     node::checks::CONFIGURATION,
     record::tally::Topic,
     runner::cancellation,
@@ -48,7 +48,7 @@ struct MissingPart {
     path: PathBuf,
     description: String,
     /// The type of the faults that can make up for it. None can for a request that the test has lost.
-    substitute: Option<FaultType>,
+    substitute: Option<FaultName>,
 }
 
 /// The replay of one regression that has not failed.
@@ -64,10 +64,10 @@ fn describe(part: &Omitted) -> String {
 }
 
 /// Returns the type under which a sweep counts faults like this one.
-fn counted_type(kind: &PlannedKind) -> FaultType {
+fn counted_type(kind: &FaultKind) -> FaultName {
     match kind {
-        PlannedKind::AtSite(fault) => fault.effect.into(),
-        _ => kind.fault_type(),
+        FaultKind::AtSite(fault) => fault.effect.into(),
+        _ => kind.fault_name(),
     }
 }
 

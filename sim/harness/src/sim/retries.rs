@@ -12,7 +12,10 @@ use std::{
 use super::{progress::Progress, simulation::Simulation};
 use crate::{
     check::violation::Violation,
-    input::plan::{CodeSite, PlannedKind, SiteFault},
+    input::{
+        fault::FaultKind,
+        plan::{CodeSite, SiteFault},
+    },
     node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
     platform::role_site::RoleSite,
     run::Verdict,
@@ -30,12 +33,12 @@ const MAX_RETRIES: usize = 64;
 
 /// A fault that has not happened in the replay, with the faults that take its place in turn. There is at least one.
 struct MissedFault {
-    kind: PlannedKind,
-    substitutes: Vec<PlannedKind>,
+    kind: FaultKind,
+    substitutes: Vec<FaultKind>,
 }
 
 impl MissedFault {
-    fn substitute(&self, retry: usize) -> &PlannedKind {
+    fn substitute(&self, retry: usize) -> &FaultKind {
         &self.substitutes[retry % self.substitutes.len()]
     }
 }
@@ -52,15 +55,15 @@ pub(super) struct Retries<'a> {
 pub(super) struct Retried {
     pub(super) description: String,
     /// The missed faults that the retries have made up for.
-    pub(super) struck: Vec<PlannedKind>,
+    pub(super) struck: Vec<FaultKind>,
 }
 
-fn missed_faults(verdict: &Verdict<Adapter>) -> Vec<PlannedKind> {
+fn missed_faults(verdict: &Verdict<Adapter>) -> Vec<FaultKind> {
     omissions::omitted(verdict).into_iter().filter_map(|part| part.fault).collect()
 }
 
 /// Returns a fault at each of those `sites` that are like its own, and belong to its nodes.
-fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<PlannedKind> {
+fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<FaultKind> {
     let topology = plan.cluster.layout().topology;
     let is_similar = |other: &&RoleSite| {
         discriminant(&other.site) == discriminant(&fault.site)
@@ -78,7 +81,7 @@ fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<Pla
     others.sort_unstable();
     others.dedup();
 
-    let moved = |site| PlannedKind::AtSite(SiteFault { site, ..fault.clone() });
+    let moved = |site| FaultKind::AtSite(SiteFault { site, ..fault.clone() });
     others.into_iter().map(moved).collect()
 }
 
@@ -97,8 +100,8 @@ impl Simulation {
         let mut missed = Vec::new();
         for kind in missed_faults(verdict) {
             let mut substitutes = match &kind {
-                PlannedKind::AtSite(fault) => at_other_sites(fault, &sites, saved),
-                PlannedKind::ListedStall(node, _) => vec![PlannedKind::ThreadStalls(*node)],
+                FaultKind::AtSite(fault) => at_other_sites(fault, &sites, saved),
+                FaultKind::ListedStall(node, _) => vec![FaultKind::ThreadStalls(*node)],
                 _ => Vec::new(),
             };
             if substitutes.is_empty() {
@@ -177,10 +180,10 @@ impl Retries<'_> {
     }
 
     /// Returns the missed faults whose substitutes have happened in a retry, which lacks the faults `absent`.
-    fn struck_in(&self, retry: usize, absent: &[PlannedKind]) -> Vec<&PlannedKind> {
+    fn struck_in(&self, retry: usize, absent: &[FaultKind]) -> Vec<&FaultKind> {
         // A retry that loses a further fault is not the plan.
         let is_substitute =
-            |kind: &PlannedKind| self.missed.iter().any(|fault| fault.substitute(retry) == kind);
+            |kind: &FaultKind| self.missed.iter().any(|fault| fault.substitute(retry) == kind);
         if !absent.iter().all(is_substitute) {
             return Vec::new();
         }

@@ -20,7 +20,7 @@ use crate::{
     },
     generate::settings::Settings,
     input::{
-        fault_table::{ByDefault, FaultType, NodeKinds},
+        fault_table::{ByDefault, FaultName, NodeKinds},
         scenario::validation::{Validation, within},
     },
     node::{
@@ -141,14 +141,14 @@ impl Simulation {
             return Err(invalid("tolerates applies to aimed runs, but aimed_runs is 0"));
         }
         self.checks
-            .validate(*nodes.start(), self.settings.allows(FaultType::Partition))
+            .validate(*nodes.start(), self.settings.allows(FaultName::Partition))
             .map_err(invalid)
     }
 
     /// Checks the names that the test has passed to `without_fault` and `with_fault`.
     fn validate_fault_names(&self) -> Result<(), Box<Failure>> {
         if let Some(name) = &self.unknown_fault {
-            let known = FaultType::all().filter(|fault| {
+            let known = FaultName::all().filter(|fault| {
                 fault.row().default == ByDefault::On && fault.row().nodes != NodeKinds::OwnJournal
             });
             let known =
@@ -159,7 +159,7 @@ impl Simulation {
         }
 
         if let Some(name) = &self.unknown_optional_fault {
-            let optional = Vec::from_iter(FaultType::optional().map(FaultType::name)).join(", ");
+            let optional = Vec::from_iter(FaultName::optional().map(FaultName::name)).join(", ");
             return Err(invalid(format!(
                 "{} names {name:?}, but the faults that are off by default are: {optional}",
                 self.checks.option("with_fault", "`faults.with`")

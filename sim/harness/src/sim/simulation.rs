@@ -5,7 +5,7 @@ use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Dura
 use super::role::BoxedRole;
 use crate::{
     generate::settings::Settings,
-    input::{fault_table::FaultType, scenario::StoryStyle},
+    input::{fault_table::FaultName, scenario::StoryStyle},
     node::{
         boxed_node::NodeType,
         boxed_spec::SpecType,
@@ -136,14 +136,14 @@ impl Simulation {
     }
 
     pub(super) fn disable_fault(&mut self, name: &str) {
-        match FaultType::all().find(|fault| fault.is_named(name)) {
+        match FaultName::all().find(|fault| fault.is_named(name)) {
             Some(fault) => self.settings.disabled_faults.push(fault),
             None => _ = self.unknown_fault.get_or_insert(name.into()),
         }
     }
 
     pub(super) fn enable_fault(&mut self, name: &str) {
-        if let Some(fault) = FaultType::optional().find(|fault| fault.is_named(name)) {
+        if let Some(fault) = FaultName::optional().find(|fault| fault.is_named(name)) {
             self.settings.disabled_faults.retain(|other| *other != fault);
             self.settings.enabled_faults.push(fault);
         } else {

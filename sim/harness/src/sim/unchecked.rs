@@ -10,7 +10,7 @@ use super::{
     simulation::Simulation,
 };
 use crate::{
-    input::fault_table::{FaultType, NodeKinds, RoleRule},
+    input::fault_table::{FaultName, NodeKinds, RoleRule},
     node::{
         context::NoMessage,
         fault_points::firings,
@@ -145,11 +145,11 @@ impl Simulation {
             if !self.settings.strict_disks {
                 gaps.push("torn sectors, and names that only a directory's fsync makes durable (`strict_disks`)".into());
             }
-            let off: Vec<_> = FaultType::optional()
+            let off: Vec<_> = FaultName::optional()
                 .filter(|fault| {
                     fault.row().nodes == NodeKinds::Files && !self.settings.allows(*fault)
                 })
-                .map(FaultType::name)
+                .map(FaultName::name)
                 .collect();
             if !off.is_empty() {
                 gaps.push(format!(
@@ -158,8 +158,8 @@ impl Simulation {
                     self.checks.option("with_fault", "faults.with")
                 ));
             }
-            if tally.count(Topic::Fault, FaultType::FileCrashPoint.name()) == 0 {
-                let is_on = self.settings.allows(FaultType::FileCrashPoint);
+            if tally.count(Topic::Fault, FaultName::FileCrashPoint.name()) == 0 {
+                let is_on = self.settings.allows(FaultName::FileCrashPoint);
                 let cause = if is_on { "need at least two `aimed_runs`" } else { "are turned off" };
                 gaps.push(format!(
                     "crashes between the file operations of one step, which {cause}"
@@ -276,8 +276,8 @@ impl Simulation {
     /// Returns the names of the faults that apply to the system, and that no run has had.
     fn faults_never_injected(&self, tally: &Tally) -> Vec<&'static str> {
         let is_converted =
-            |fault: FaultType| !self.checks.is_plain() && fault.row().roles == RoleRule::Converted;
-        let is_expected = |fault: FaultType| match fault.row().nodes {
+            |fault: FaultName| !self.checks.is_plain() && fault.row().roles == RoleRule::Converted;
+        let is_expected = |fault: FaultName| match fault.row().nodes {
             NodeKinds::All | NodeKinds::Rust | NodeKinds::Streams | NodeKinds::Services => {
                 self.checks.may_get(fault)
             }
@@ -285,7 +285,7 @@ impl Simulation {
             NodeKinds::Files | NodeKinds::Timers => false,
             NodeKinds::Programs | NodeKinds::OwnJournal => false,
         };
-        let mut unused: Vec<_> = FaultType::all()
+        let mut unused: Vec<_> = FaultName::all()
             .filter(|fault| is_expected(*fault) && !is_converted(*fault))
             .filter(|fault| tally.count(Topic::Fault, fault.name()) == 0)
             .map(|fault| fault.title(self.story_style()))
@@ -298,7 +298,7 @@ impl Simulation {
             ("duplication", !settings.message_duplication || settings.ordered_links),
             ("reordering", settings.ordered_links),
             ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
-            (FaultType::Corruption.name(), tally.count(Topic::Event, FILES) == 0),
+            (FaultName::Corruption.name(), tally.count(Topic::Event, FILES) == 0),
         ];
         unused.extend(others.into_iter().filter_map(|(name, is_off)| is_off.then_some(name)));
         unused

@@ -3,10 +3,10 @@
 //! The event of an end names only a kind, and equal faults may overlap. Each ends when its duration is over, so among equal ones
 //! that is the one which is due first.
 
-use crate::input::{fault::Fault, plan::PlannedKind};
+use crate::input::fault::{Fault, FaultKind};
 
 struct Active<T> {
-    kind: PlannedKind,
+    kind: FaultKind,
     /// The time at which it ends, unless the faults heal first.
     due_us: u64,
     value: T,
@@ -36,22 +36,21 @@ impl<'a, T> ActiveFaults<'a, T> {
     }
 
     /// Returns the duration of the fault of a basic kind that begins now, if that is known. Call it once for each start.
-    pub(super) fn take_duration(&mut self, at_us: u64, kind: &PlannedKind) -> Option<u64> {
+    pub(super) fn take_duration(&mut self, at_us: u64, kind: &FaultKind) -> Option<u64> {
         self.announced_us.take().or_else(|| {
-            let is_match =
-                |fault: &&Fault| fault.at_ms * 1_000 == at_us && Some(&fault.kind) == kind.basic();
+            let is_match = |fault: &&Fault| fault.at_ms * 1_000 == at_us && fault.kind == *kind;
             let index = self.scheduled.iter().position(is_match)?;
             Some(self.scheduled.remove(index).for_ms * 1_000)
         })
     }
 
-    pub(super) fn begin(&mut self, at_us: u64, for_us: Option<u64>, kind: PlannedKind, value: T) {
+    pub(super) fn begin(&mut self, at_us: u64, for_us: Option<u64>, kind: FaultKind, value: T) {
         let due_us = at_us.saturating_add(for_us.unwrap_or(u64::MAX));
         self.active.push(Active { kind, due_us, value });
     }
 
     /// Removes the fault that an end of this kind belongs to, and returns its value.
-    pub(super) fn end(&mut self, kind: &PlannedKind) -> Option<T> {
+    pub(super) fn end(&mut self, kind: &FaultKind) -> Option<T> {
         let equal = self.active.iter().enumerate().filter(|(_, fault)| fault.kind == *kind);
         let (index, _) = equal.min_by_key(|(_, fault)| fault.due_us)?;
         Some(self.active.remove(index).value)
@@ -61,7 +60,7 @@ impl<'a, T> ActiveFaults<'a, T> {
         self.active.drain(..).map(|fault| fault.value).collect()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&PlannedKind, &T)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&FaultKind, &T)> {
         self.active.iter().map(|fault| (&fault.kind, &fault.value))
     }
 }

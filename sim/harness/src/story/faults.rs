@@ -6,7 +6,7 @@ use super::active_faults::ActiveFaults;
 use crate::{
     input::{
         fault::{Fault, FaultKind, FaultName},
-        plan::{PlannedFault, PlannedKind},
+        plan::PlannedFault,
         scenario::validation::MAX_US,
     },
     util::{names::with_node_names, text::length},
@@ -33,7 +33,7 @@ impl<'a> Faults<'a> {
     /// Describes the start of a planned fault. For a basic kind, the call of [`Self::begin`] that follows does so.
     pub(super) fn begin_planned(&mut self, fault: PlannedFault) -> Option<String> {
         let PlannedFault { at_us, for_us, kind } = fault;
-        if kind.basic().is_some() {
+        if kind.is_basic() {
             self.active.announce(for_us);
             return None;
         }
@@ -49,10 +49,9 @@ impl<'a> Faults<'a> {
     /// Describes the start of a fault, if it has an effect.
     pub(super) fn begin(&mut self, at_us: u64, kind: &FaultKind) -> Option<String> {
         let has_effect = self.has_effect(kind);
-        let planned = PlannedKind::from(kind.clone());
         let is_planned = self.active.is_announced();
-        let for_us = self.active.take_duration(at_us, &planned);
-        self.active.begin(at_us, for_us, planned, has_effect);
+        let for_us = self.active.take_duration(at_us, kind);
+        self.active.begin(at_us, for_us, kind.clone(), has_effect);
 
         let shown_us = if is_planned { for_us.and_then(known_duration) } else { for_us };
         has_effect.then(|| with_duration(kind.beginning(), shown_us))
@@ -60,11 +59,6 @@ impl<'a> Faults<'a> {
 
     /// Describes the end of a fault, if it had an effect.
     pub(super) fn end(&mut self, kind: &FaultKind) -> Option<String> {
-        self.end_planned(&kind.clone().into())
-    }
-
-    /// Like [`Self::end`], for any kind.
-    pub(super) fn end_planned(&mut self, kind: &PlannedKind) -> Option<String> {
         let has_had_effect = self.active.end(kind).unwrap_or(true);
         let ending = Some(kind.ending()).filter(|text| has_had_effect && !text.is_empty())?;
         if !self.active.iter().any(|(other, has_effect)| *has_effect && overlap(kind, other)) {
@@ -101,11 +95,13 @@ fn with_duration(beginning: String, for_us: Option<u64>) -> String {
 }
 
 /// Whether two faults have the same effect on some node, so that the end of one does not end the effect.
-fn overlap(one: &PlannedKind, other: &PlannedKind) -> bool {
+fn overlap(one: &FaultKind, other: &FaultKind) -> bool {
     // The end of another kind is worded for all its nodes, so only an equal fault contradicts it.
-    let (Some(one), Some(other)) = (one.basic(), other.basic()) else { return one == other };
+    if !one.is_basic() || !other.is_basic() {
+        return one == other;
+    }
 
-    let effect = |kind: &FaultKind| match FaultName::from(kind) {
+    let effect = |kind: &FaultKind| match kind.fault_name() {
         FaultName::CrashAll | FaultName::Rot => FaultName::Crash,
         FaultName::Stall => FaultName::Pause,
         name => name,

@@ -15,8 +15,8 @@ use super::{
 use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     input::{
+        fault::FaultKind,
         network::Fate,
-        plan::PlannedKind,
         scenario::{Setup as _, script::ScriptStep},
     },
     interface::system::ScenarioOf,
@@ -56,7 +56,7 @@ struct LineBuilder<'a, S: HasNarrator> {
     /// Whether the operator has compared the replicas.
     has_converged: bool,
     /// The latest fault without a duration, until the next message is sent.
-    instant_fault: Option<PlannedKind>,
+    instant_fault: Option<FaultKind>,
     /// The operations to show. `marked` has those that show the violation.
     shown: BTreeSet<usize>,
     marked: BTreeSet<usize>,
@@ -306,7 +306,7 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
                 }
                 (FAULT, self.faults.begin_planned(fault))
             }
-            Annotation::FaultEnded(kind) => (FAULT, self.faults.end_planned(&kind)),
+            Annotation::FaultEnded(kind) => (FAULT, self.faults.end(&kind)),
             Annotation::Converged => {
                 self.has_converged = true;
                 return;
@@ -342,7 +342,7 @@ impl<'a, S: HasNarrator> LineBuilder<'a, S> {
     /// If a message is the copy of a late duplicate, marks it as one, and returns when the original was sent.
     fn original_send_time(&mut self, id: u64, from: u32, to: u32, fate: Fate) -> Option<u64> {
         let fault = self.instant_fault.take()?;
-        let PlannedKind::LateDuplicate { sent_us, .. } = fault else { return None };
+        let FaultKind::LateDuplicate { sent_us, .. } = fault else { return None };
         if fault.nodes() != [from, to] || fate != Fate::Arrives(0) {
             return None;
         }

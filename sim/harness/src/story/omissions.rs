@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::{
     events::annotation::Annotation,
-    input::plan::PlannedKind,
+    input::fault::FaultKind,
     run::{Verdict, property::HasProperties},
     util::text::{TIED, count, ms},
 };
@@ -19,7 +19,7 @@ pub(crate) struct Omitted {
     what: String,
     reason: String,
     #[serde(skip)]
-    pub(crate) fault: Option<PlannedKind>,
+    pub(crate) fault: Option<FaultKind>,
 }
 
 impl Omitted {

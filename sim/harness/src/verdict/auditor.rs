@@ -12,7 +12,7 @@ use crate::{
     events::annotation::Annotation,
     input::{
         fault::{FaultKind, FaultName},
-        plan::{PlannedFault, PlannedKind},
+        plan::PlannedFault,
     },
     interface::system::{RecordedOperationOf, ScenarioOf},
     node::{
@@ -100,7 +100,7 @@ impl HasOperator for Adapter {
 impl Auditor {
     fn record_outage(&mut self, kind: &FaultKind, start: Duration, planned: Duration) {
         use FaultName::{Crash, CrashAll, Partition, Pause, Stall};
-        if matches!(FaultName::from(kind), Crash | CrashAll | Partition | Pause | Stall) {
+        if matches!(kind.fault_name(), Crash | CrashAll | Partition | Pause | Stall) {
             let outage = planned.min(self.heal_at.saturating_sub(start));
             self.longest_outage = self.longest_outage.max(outage);
         }
@@ -234,13 +234,11 @@ impl Operator<Adapter> for Auditor {
     }
 
     fn planned_fault_began(&mut self, fault: &PlannedFault) {
-        if let Some(kind) = fault.kind.basic() {
-            let start = Duration::from_micros(fault.at_us);
-            self.record_outage(kind, start, Duration::from_micros(fault.for_us));
-        }
+        let start = Duration::from_micros(fault.at_us);
+        self.record_outage(&fault.kind, start, Duration::from_micros(fault.for_us));
     }
 
-    fn restrict_fault(&self, kind: PlannedKind) -> Option<PlannedKind> {
+    fn restrict_fault(&self, kind: FaultKind) -> Option<FaultKind> {
         if self.cluster.roles.is_empty() {
             Some(kind)
         } else {

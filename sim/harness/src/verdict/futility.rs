@@ -6,7 +6,7 @@
 use crate::{
     input::{
         fault::FaultKind,
-        plan::{CodeSite, Meanwhile, PlannedFault, PlannedKind, SiteEffect, SiteFault},
+        plan::{CodeSite, Meanwhile, PlannedFault, SiteEffect, SiteFault},
         scenario::{
             ScheduledAdminOperation,
             location::{self, Step},
@@ -80,12 +80,13 @@ pub(crate) fn check_handwritten(plan: &Plan, text: &str) -> Result<(), String> {
 }
 
 /// Returns whether a fault may cut the power of a node.
-fn may_cut_power(kind: &PlannedKind, node: u32) -> bool {
+fn may_cut_power(kind: &FaultKind, node: u32) -> bool {
     match kind {
-        PlannedKind::Basic(FaultKind::CrashAll) => true,
-        PlannedKind::Basic(FaultKind::Crash(_) | FaultKind::CrashPoint { .. })
-        | PlannedKind::FileCrashPoint { .. } => kind.nodes().contains(&node),
-        PlannedKind::AtSite(fault) => {
+        FaultKind::CrashAll => true,
+        FaultKind::Crash(_) | FaultKind::CrashPoint { .. } | FaultKind::FileCrashPoint { .. } => {
+            kind.nodes().contains(&node)
+        }
+        FaultKind::AtSite(fault) => {
             fault.effect == SiteEffect::PowerFailureOfAll || fault.nodes.contains(&node)
         }
         _ => false,
@@ -93,20 +94,22 @@ fn may_cut_power(kind: &PlannedKind, node: u32) -> bool {
 }
 
 /// Returns whether a fault acts only while it lasts, and does not wait for an occasion, which may come at once.
-fn needs_duration(kind: &PlannedKind) -> bool {
+fn needs_duration(kind: &FaultKind) -> bool {
     let acts_at_once = matches!(
         kind,
-        PlannedKind::Kill(_)
-            | PlannedKind::Basic(FaultKind::Crash(_) | FaultKind::CrashAll | FaultKind::Rot(_))
-            | PlannedKind::ProcessCrash(_)
-            | PlannedKind::TornLog(_)
+        FaultKind::Kill(_)
+            | FaultKind::Crash(_)
+            | FaultKind::CrashAll
+            | FaultKind::Rot(_)
+            | FaultKind::ProcessCrash(_)
+            | FaultKind::TornLog(_)
     );
     let waits = matches!(
         kind,
-        PlannedKind::AtSite(_)
-            | PlannedKind::FileCrashPoint { .. }
-            | PlannedKind::FailedFsync(_)
-            | PlannedKind::Basic(FaultKind::CrashPoint { .. })
+        FaultKind::AtSite(_)
+            | FaultKind::FileCrashPoint { .. }
+            | FaultKind::FailedFsync(_)
+            | FaultKind::CrashPoint { .. }
     );
     !acts_at_once && !waits && !kind.is_instantaneous()
 }
@@ -159,7 +162,7 @@ impl<'a> Examiner<'a> {
         entries
     }
 
-    fn permitted(&self, kind: &PlannedKind) -> Option<PlannedKind> {
+    fn permitted(&self, kind: &FaultKind) -> Option<FaultKind> {
         if self.plan.cluster.roles.is_empty() {
             Some(kind.clone())
         } else {
@@ -186,7 +189,7 @@ impl<'a> Examiner<'a> {
             .or_else(|| self.examine_parameters(fault))
     }
 
-    fn examine_nodes(&self, kind: &PlannedKind) -> Option<Futility> {
+    fn examine_nodes(&self, kind: &FaultKind) -> Option<Futility> {
         let is_program =
             |node: u32| self.layout.role_of(node).is_some_and(|role| role.program.is_some());
         let splits_cluster = |side: &[u32]| {
@@ -196,42 +199,38 @@ impl<'a> Examiner<'a> {
             |from: &[u32], to: &[u32]| from.iter().any(|one| to.iter().any(|other| one != other));
 
         match kind {
-            PlannedKind::Kill(nodes)
-            | PlannedKind::TimerSlack(nodes)
-            | PlannedKind::Basic(FaultKind::Crash(nodes))
-            | PlannedKind::AtSite(SiteFault { nodes, .. })
+            FaultKind::Kill(nodes)
+            | FaultKind::TimerSlack(nodes)
+            | FaultKind::Crash(nodes)
+            | FaultKind::AtSite(SiteFault { nodes, .. })
                 if nodes.is_empty() =>
             {
                 futile("it names no node", "list some, such as [1]")
             }
-            PlannedKind::Basic(FaultKind::Partition(side) | FaultKind::Flapping(side, _))
-                if !splits_cluster(side) =>
-            {
+            FaultKind::Partition(side) | FaultKind::Flapping(side, _) if !splits_cluster(side) => {
                 futile(
                     "one of its sides has no node",
                     "list only the nodes of one side, or write Basic(Pause(1)) to keep requests from a node",
                 )
             }
-            PlannedKind::Basic(FaultKind::OneWay(from, to)) | PlannedKind::Clog(from, to)
-                if !has_link(from, to) =>
-            {
+            FaultKind::OneWay(from, to) | FaultKind::Clog(from, to) if !has_link(from, to) => {
                 futile(
                     "it covers no link",
                     "list different senders and receivers, such as [1], [2]",
                 )
             }
-            PlannedKind::TornLog(node) if is_program(*node) => futile(
+            FaultKind::TornLog(node) if is_program(*node) => futile(
                 "a program has files instead of records",
                 format!("write Basic(Crash([{node}])), which tears its unsynced writes"),
             ),
-            PlannedKind::TaskReordering(node) if is_program(*node) => futile(
+            FaultKind::TaskReordering(node) if is_program(*node) => futile(
                 "a program has threads instead of tasks",
                 format!("write ThreadStalls({node})"),
             ),
-            PlannedKind::GracefulStop(node)
-            | PlannedKind::Upgrade(node)
-            | PlannedKind::ThreadStalls(node)
-            | PlannedKind::ListedStall(node, _)
+            FaultKind::GracefulStop(node)
+            | FaultKind::Upgrade(node)
+            | FaultKind::ThreadStalls(node)
+            | FaultKind::ListedStall(node, _)
                 if !is_program(*node) =>
             {
                 futile("the node runs no program", "choose one that does")
@@ -257,17 +256,17 @@ impl<'a> Examiner<'a> {
 
     fn examine_parameters(&self, fault: &PlannedFault) -> Option<Futility> {
         match &fault.kind {
-            PlannedKind::Basic(
-                FaultKind::Slow(_, 0)
-                | FaultKind::SlowDisk(_, 0)
-                | FaultKind::ClockJump(_, 0)
-                | FaultKind::Storm { loss: 0, duplicate: 0, reorder: 0 },
-            ) => futile("its amount is zero", "give it a larger one"),
-            PlannedKind::ProcessCrash(node) if !self.may_lose_power(*node, fault) => futile(
+            FaultKind::Slow(_, 0)
+            | FaultKind::SlowDisk(_, 0)
+            | FaultKind::ClockJump(_, 0)
+            | FaultKind::Storm { loss: 0, duplicate: 0, reorder: 0 } => {
+                futile("its amount is zero", "give it a larger one")
+            }
+            FaultKind::ProcessCrash(node) if !self.may_lose_power(*node, fault) => futile(
                 "it only turns a power failure into a kill, and none comes meanwhile",
                 format!("for a kill, write Kill([{node}])"),
             ),
-            PlannedKind::AtSite(fault) => self.examine_site(fault),
+            FaultKind::AtSite(fault) => self.examine_site(fault),
             _ => None,
         }
     }
@@ -280,7 +279,7 @@ impl<'a> Examiner<'a> {
         };
         let overlaps = |other: &PlannedFault| {
             // The effect of a fault at a site may outlast its wait.
-            let is_open = matches!(other.kind, PlannedKind::AtSite(_));
+            let is_open = matches!(other.kind, FaultKind::AtSite(_));
             other.at_us <= during.at_us + during.for_us
                 && (is_open || during.at_us <= other.at_us + other.for_us)
         };
@@ -368,7 +367,7 @@ impl<'a> Examiner<'a> {
 
     /// Returns the first request whose time is after healing, unless a fault may advance it.
     fn late_request(&self) -> Option<Entry> {
-        let advances = |fault: &PlannedFault| matches!(&fault.kind, PlannedKind::AtSite(fault) if advances_requests(fault));
+        let advances = |fault: &PlannedFault| matches!(&fault.kind, FaultKind::AtSite(fault) if advances_requests(fault));
         let Plan { scenario, extension, .. } = self.plan;
         if !scenario.script.is_empty() || extension.faults.iter().any(advances) {
             return None;

@@ -9,8 +9,8 @@ use super::outcomes::is_skipped;
 use crate::{
     events::annotation::Annotation,
     input::{
-        fault_table::FaultType,
-        plan::PlannedKind,
+        fault::FaultKind,
+        fault_table::FaultName,
         scenario::{Setup as _, StoryStyle},
     },
     node::{
@@ -60,18 +60,18 @@ pub(crate) fn has_unknown_requests(plan: &Plan) -> bool {
     !unknown_requests(plan).is_empty()
 }
 
-fn describe(kind: &PlannedKind, style: StoryStyle) -> String {
-    let title = kind.fault_type().title(style);
+fn describe(kind: &FaultKind, style: StoryStyle) -> String {
+    let title = kind.fault_name().title(style);
     match kind {
-        PlannedKind::AtSite(fault) => {
-            let effect = FaultType::from(fault.effect).title(style);
+        FaultKind::AtSite(fault) => {
+            let effect = FaultName::from(fault.effect).title(style);
             format!("{effect} at {} of {}", fault.site, nodes(&fault.nodes))
         }
-        PlannedKind::ListedStall(node, line) => {
+        FaultKind::ListedStall(node, line) => {
             format!("{title} of n{node} ({})", truncated(one_line(line)))
         }
         // The title would claim a kill.
-        PlannedKind::ProcessCrash(node) => format!("ProcessCrash of n{node}"),
+        FaultKind::ProcessCrash(node) => format!("ProcessCrash of n{node}"),
         _ if kind.nodes().is_empty() => title.into(),
         _ => format!("{title} of {}", nodes(&kind.nodes())),
     }
@@ -79,7 +79,7 @@ fn describe(kind: &PlannedKind, style: StoryStyle) -> String {
 
 /// Returns the listed stalls that no program has reported in their time.
 fn missed_stalls(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<Omission> {
-    let is_listed = |kind: &PlannedKind| matches!(kind, PlannedKind::ListedStall(..));
+    let is_listed = |kind: &FaultKind| matches!(kind, FaultKind::ListedStall(..));
     if !plan.extension.faults.iter().any(|fault| is_listed(&fault.kind)) {
         return Vec::new();
     }
@@ -93,7 +93,7 @@ fn missed_stalls(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<Omission> {
 
     let mut missed = Vec::new();
     for fault in &plan.extension.faults {
-        let PlannedKind::ListedStall(node, line) = &fault.kind else { continue };
+        let FaultKind::ListedStall(node, line) = &fault.kind else { continue };
         let span_us = fault.at_us..=fault.at_us + fault.for_us;
         let mut stalls_us = times_us.get(&(*node, line.clone())).into_iter().flatten();
         if !stalls_us.any(|at_us| span_us.contains(at_us)) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     input::{
-        fault_table::FaultType,
+        fault_table::FaultName,
         fault_titles::{KILL, title_of},
         scenario::StoryStyle,
     },
@@ -19,12 +19,12 @@ use crate::{
 pub(crate) const ROLE_FAULT: &str = "faults of a role: ";
 
 /// The faults that take a node out of service. Each has a column of its own, and all others share the last.
-const COLUMNS: [FaultType; 5] = [
-    FaultType::ProcessCrash,
-    FaultType::Crash,
-    FaultType::GracefulStop,
-    FaultType::Partition,
-    FaultType::Pause,
+const COLUMNS: [FaultName; 5] = [
+    FaultName::ProcessCrash,
+    FaultName::Crash,
+    FaultName::GracefulStop,
+    FaultName::Partition,
+    FaultName::Pause,
 ];
 
 /// Counts the faults of a run, once for each node that they have hit, if it has images.
@@ -74,7 +74,7 @@ pub(crate) fn heads() -> Vec<&'static str> {
 
 pub(crate) fn rows(tally: &Tally) -> Vec<Row<'_>> {
     let row = |(role, mut faults): (_, BTreeMap<&str, u64>)| {
-        let take = |fault: FaultType| faults.remove(fault.title(StoryStyle::Causes)).unwrap_or(0);
+        let take = |fault: FaultName| faults.remove(fault.title(StoryStyle::Causes)).unwrap_or(0);
         let mut counts = Vec::from(COLUMNS.map(take));
         counts.push(faults.values().sum());
         Row { role, counts }

@@ -19,7 +19,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHasher};
 use crate::{
     input::{
         fault::{FaultKind, FaultName},
-        plan::{AimScope, Aiming, PlannedFault, PlannedKind},
+        plan::{AimScope, Aiming, PlannedFault},
     },
     interface::system::System,
     util::{random::Random, variants},
@@ -215,7 +215,7 @@ impl Aim {
             self.hold_copies(at, node, weight);
         }
         if is_broadcast && self.aiming.has_hot_spots && self.random.random_bool(weight) {
-            self.chosen.push(PlannedFault::new(at + 1, HOT_SPOT_US, PlannedKind::HotSpot(node)));
+            self.chosen.push(PlannedFault::new(at + 1, HOT_SPOT_US, FaultKind::HotSpot(node)));
         }
         if is_target && !self.aiming.faults.is_empty() {
             self.hit_node(at, node, weight, is_unsynced);
@@ -317,7 +317,7 @@ impl Aim {
             let old_enough = senders.iter().filter(|(_, sent_us)| **sent_us + MIN_AGE_US <= at);
             for (&from, &sent_us) in old_enough {
                 *delivered += 1;
-                let kind = PlannedKind::LateDuplicate { from, to, sent_us };
+                let kind = FaultKind::LateDuplicate { from, to, sent_us };
                 self.chosen.push(PlannedFault::new(at + 1, 0, kind));
             }
         }

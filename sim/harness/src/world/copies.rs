@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::input::plan::{PlannedFault, PlannedKind};
+use crate::input::{fault::FaultKind, plan::PlannedFault};
 
 /// The last message on a link by a certain time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,8 +19,8 @@ impl<M: Clone> Copies<M> {
     pub(super) fn for_faults(faults: &[PlannedFault]) -> Self {
         let mut copies = Self(BTreeMap::new());
         for fault in faults {
-            if let PlannedKind::LateDuplicate { from, to, sent_us }
-            | PlannedKind::ConnectionReset { from, to, sent_us } = fault.kind
+            if let FaultKind::LateDuplicate { from, to, sent_us }
+            | FaultKind::ConnectionReset { from, to, sent_us } = fault.kind
             {
                 copies.expect(CopyKey { from, to, sent_us });
             }

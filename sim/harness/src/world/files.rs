@@ -8,7 +8,8 @@ use crate::{
     },
     events::{annotation::Annotation, log::StoryEvent},
     input::{
-        plan::{Aiming, PlannedFault, PlannedKind},
+        fault::FaultKind,
+        plan::{Aiming, PlannedFault},
         scenario::{Setup as _, StoryStyle},
     },
     record::tally::Topic,
@@ -71,7 +72,7 @@ impl<S: HasInvariants> World<S> {
             Some(damage) => self.add_story_line(DISK, || format!("n{node}: {damage}")),
             None => {
                 let reason = "the node has no durable data";
-                self.omit_fault(self.at, &PlannedKind::Corruption(node), reason);
+                self.omit_fault(self.at, &FaultKind::Corruption(node), reason);
             }
         }
     }
@@ -91,7 +92,7 @@ impl<S: HasInvariants> World<S> {
         if let Some(Strike { point, is_aimed: true }) = activity.strike {
             // The plan that repeats this run lists the fault.
             let FileCrashPoint { operations, is_kill } = point;
-            let kind = PlannedKind::FileCrashPoint { node, operations, is_kill };
+            let kind = FaultKind::FileCrashPoint { node, operations, is_kill };
             self.tally.add(Topic::Fault, kind.name());
             self.log.annotate(self.at, || {
                 Annotation::FaultBegan(PlannedFault::new(self.at, ARMED_US, kind))

@@ -1,32 +1,32 @@
 //! The entries of the fault log. Only a run whose checks read it has one.
 
 use crate::{
-    input::{fault::FaultKind, fault_table::FaultType, plan::PlannedKind},
+    input::{fault::FaultKind, fault_table::FaultName},
     record::fault_log::Ending,
     world::{cluster::World, invariant::HasInvariants},
 };
 
 impl<S: HasInvariants> World<S> {
     /// Logs the start of the run's fault with this index.
-    pub(crate) fn log_fault(&mut self, index: usize, kind: &PlannedKind) {
+    pub(crate) fn log_fault(&mut self, index: usize, kind: &FaultKind) {
         let Some(log) = &mut self.fault_log else { return };
 
         // A crash is logged when it strikes, for each node. The others only wait for an effect, or steer the load.
         let is_indirect = matches!(
-            kind.fault_type(),
-            FaultType::Crash
-                | FaultType::CrashAll
-                | FaultType::CrashPoint
-                | FaultType::FileCrashPoint
-                | FaultType::ProcessCrash
-                | FaultType::AtSite
-                | FaultType::HotSpot
+            kind.fault_name(),
+            FaultName::Crash
+                | FaultName::CrashAll
+                | FaultName::CrashPoint
+                | FaultName::FileCrashPoint
+                | FaultName::ProcessCrash
+                | FaultName::AtSite
+                | FaultName::HotSpot
         );
         if !is_indirect {
             let ending =
                 if kind.is_instantaneous() { Ending::Immediate } else { Ending::Fault(index) };
             let nodes = match kind {
-                PlannedKind::Basic(FaultKind::OneWay(senders, _)) => senders.clone(),
+                FaultKind::OneWay(senders, _) => senders.clone(),
                 _ => kind.nodes(),
             };
             log.begin(kind.name(), nodes, self.at, ending);
@@ -46,7 +46,7 @@ impl<S: HasInvariants> World<S> {
     pub(super) fn log_stall(&mut self, node: u32, length_us: u64) {
         let end_us = self.sites.watched_until_us.unwrap_or(self.at).min(self.at + length_us);
         if let Some(log) = &mut self.fault_log {
-            log.add_span(FaultType::ThreadStall.name(), node, self.at..end_us);
+            log.add_span(FaultName::ThreadStall.name(), node, self.at..end_us);
         }
     }
 
@@ -59,7 +59,7 @@ impl<S: HasInvariants> World<S> {
     /// Logs the partition of the nodes that stay cut off after healing.
     pub(crate) fn log_cut_off(&mut self, nodes: &[u32]) {
         if let Some(log) = &mut self.fault_log {
-            log.begin(FaultType::Partition.name(), nodes.to_vec(), self.at, Ending::Return);
+            log.begin(FaultName::Partition.name(), nodes.to_vec(), self.at, Ending::Return);
         }
     }
 

@@ -3,10 +3,7 @@
 use crate::{
     disk::{crash_points::FileCrashPoint, volume::VolumeFault},
     events::log::Event,
-    input::{
-        network::Fate,
-        plan::{Conditions, PlannedKind},
-    },
+    input::{fault::FaultKind, network::Fate, plan::Conditions},
     world::{
         cluster::World, copies::CopyKey, invariant::HasInvariants, queue::QueuedEvent, stall::Stall,
     },
@@ -14,63 +11,61 @@ use crate::{
 
 impl<S: HasInvariants> World<S> {
     /// Begins (`on`) or ends a fault.
-    pub(crate) fn apply_planned(&mut self, kind: &PlannedKind, on: bool) {
+    pub(crate) fn apply_planned(&mut self, kind: &FaultKind, on: bool) {
         match *kind {
-            PlannedKind::Basic(_) | PlannedKind::Kill(_) => {
-                unreachable!("the run applies these faults")
-            }
-            PlannedKind::AtSite(ref fault) => self.arm_site(fault, on),
-            PlannedKind::ThreadStalls(node) => {
+            FaultKind::AtSite(ref fault) => self.arm_site(fault, on),
+            FaultKind::ThreadStalls(node) => {
                 self.count_condition(node, on, |it| &mut it.thread_stalls);
             }
-            PlannedKind::TimerSlack(ref nodes) => {
+            FaultKind::TimerSlack(ref nodes) => {
                 for node in nodes {
                     self.set_timer_slack(*node, on);
                 }
             }
-            PlannedKind::ListedStall(node, ref line) => self.list_stall(node, line, on),
-            PlannedKind::Clog(ref senders, ref receivers) => {
+            FaultKind::ListedStall(node, ref line) => self.list_stall(node, line, on),
+            FaultKind::Clog(ref senders, ref receivers) => {
                 let stall =
                     Stall::Messages { senders: senders.clone(), receivers: receivers.clone() };
                 self.stall(stall, on);
             }
-            PlannedKind::StalledFsync(node) => {
+            FaultKind::StalledFsync(node) => {
                 self.set_volume_fault(node, VolumeFault::Stalled, on);
                 self.stall(Stall::Fsyncs(node), on);
             }
-            PlannedKind::FileCrashPoint { node, operations, is_kill } => {
+            FaultKind::FileCrashPoint { node, operations, is_kill } => {
                 if let Some(volume) = self.volume(node) {
                     volume.arm(FileCrashPoint { operations, is_kill }, on);
                 }
             }
-            PlannedKind::FailedFsync(node) => {
+            FaultKind::FailedFsync(node) => {
                 self.set_volume_fault(node, VolumeFault::FailedFsync, on)
             }
-            PlannedKind::Corruption(node) => self.corrupt_volume(node),
-            PlannedKind::GracefulStop(node) => self.request_stop(node, false),
-            PlannedKind::Upgrade(node) => self.request_stop(node, true),
-            PlannedKind::TornLog(node) => self.count_condition(node, on, |it| &mut it.torn_log),
-            PlannedKind::ProcessCrash(node) => {
+            FaultKind::Corruption(node) => self.corrupt_volume(node),
+            FaultKind::GracefulStop(node) => self.request_stop(node, false),
+            FaultKind::Upgrade(node) => self.request_stop(node, true),
+            FaultKind::TornLog(node) => self.count_condition(node, on, |it| &mut it.torn_log),
+            FaultKind::ProcessCrash(node) => {
                 self.count_condition(node, on, |it| &mut it.process_crash);
             }
-            PlannedKind::Fragmentation(node) => {
+            FaultKind::Fragmentation(node) => {
                 self.count_condition(node, on, |it| &mut it.fragmentation);
             }
-            PlannedKind::TaskReordering(node) => {
+            FaultKind::TaskReordering(node) => {
                 self.count_condition(node, on, |it| &mut it.task_reordering);
             }
-            PlannedKind::HotSpot(node) if on => self.hot_spots.push(node),
-            PlannedKind::HotSpot(node) => {
+            FaultKind::HotSpot(node) if on => self.hot_spots.push(node),
+            FaultKind::HotSpot(node) => {
                 // Only one entry goes, because faults may overlap.
                 self.hot_spots.extract_if(.., |it| *it == node).next();
             }
-            PlannedKind::StreamReset(node, peer) => self.reset_streams(node, peer),
-            PlannedKind::LateDuplicate { from, to, sent_us } => {
+            FaultKind::StreamReset(node, peer) => self.reset_streams(node, peer),
+            FaultKind::LateDuplicate { from, to, sent_us } => {
                 self.deliver_copy(CopyKey { from, to, sent_us });
             }
-            PlannedKind::ConnectionReset { from, to, sent_us } => {
+            FaultKind::ConnectionReset { from, to, sent_us } => {
                 self.reset_connection(CopyKey { from, to, sent_us });
             }
+            _ => unreachable!("the run applies the fault {kind:?}"),
         }
     }
 

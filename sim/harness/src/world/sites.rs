@@ -12,10 +12,8 @@ use crate::{
     events::annotation::Annotation,
     input::{
         fault::FaultKind,
-        fault_table::FaultType,
-        plan::{
-            CodeSite, Meanwhile, PlannedFault, PlannedKind, SiteEffect, SiteFault, ThreadSites,
-        },
+        fault_table::FaultName,
+        plan::{CodeSite, Meanwhile, PlannedFault, SiteEffect, SiteFault, ThreadSites},
         scenario::Setup as _,
     },
     record::tally::Topic,
@@ -179,33 +177,33 @@ impl<S: HasInvariants> World<S> {
             self.trigger_meanwhile(meanwhile, fault.effect_us, node);
         }
         if matches!(site, CodeSite::File(_)) {
-            self.tally.add(Topic::Fault, FaultType::FileCrashPoint.name());
+            self.tally.add(Topic::Fault, FaultName::FileCrashPoint.name());
         }
         self.publish_sites();
     }
 
     fn trigger_effect(&mut self, fault: &SiteFault, node: u32, receiver: Option<u32>) {
-        let kinds: Vec<PlannedKind> = match (fault.effect, receiver) {
-            (SiteEffect::PowerFailure, _) => vec![FaultKind::Crash(vec![node]).into()],
-            (SiteEffect::PowerFailureOfAll, _) => vec![FaultKind::CrashAll.into()],
-            (SiteEffect::Kill, _) => vec![PlannedKind::Kill(vec![node])],
-            (SiteEffect::GracefulStop, _) => vec![PlannedKind::GracefulStop(node)],
-            (SiteEffect::Pause, _) => vec![FaultKind::Pause(node).into()],
-            (SiteEffect::Isolation, _) => vec![FaultKind::Partition(vec![node]).into()],
+        let kinds: Vec<FaultKind> = match (fault.effect, receiver) {
+            (SiteEffect::PowerFailure, _) => vec![FaultKind::Crash(vec![node])],
+            (SiteEffect::PowerFailureOfAll, _) => vec![FaultKind::CrashAll],
+            (SiteEffect::Kill, _) => vec![FaultKind::Kill(vec![node])],
+            (SiteEffect::GracefulStop, _) => vec![FaultKind::GracefulStop(node)],
+            (SiteEffect::Pause, _) => vec![FaultKind::Pause(node)],
+            (SiteEffect::Isolation, _) => vec![FaultKind::Partition(vec![node])],
             (SiteEffect::LostMessage, Some(peer)) => {
-                vec![PlannedKind::StreamReset(peer, node), PlannedKind::StreamReset(node, peer)]
+                vec![FaultKind::StreamReset(peer, node), FaultKind::StreamReset(node, peer)]
             }
             (SiteEffect::Reset, Some(to)) => {
                 // The step's messages are not sent yet, so this one can still be copied.
                 self.copies.expect(CopyKey { from: node, to, sent_us: self.at });
-                let reset = PlannedKind::ConnectionReset { from: node, to, sent_us: self.at };
+                let reset = FaultKind::ConnectionReset { from: node, to, sent_us: self.at };
                 return self.trigger(fault.effect_us, 0, reset);
             }
             (SiteEffect::LostMessage | SiteEffect::Reset, None) => Vec::new(),
             // The supervisor has already stalled the thread.
             (SiteEffect::Stall, _) => {
                 self.log_stall(node, fault.effect_us);
-                return self.tally.add(Topic::Fault, FaultType::ThreadStall.name());
+                return self.tally.add(Topic::Fault, FaultName::ThreadStall.name());
             }
         };
 
@@ -224,11 +222,11 @@ impl<S: HasInvariants> World<S> {
                 return self.sites.wanted_actions.push((name.clone(), at));
             }
             Meanwhile::Reset(one, other) => {
-                self.trigger(effect_us / 4, 0, PlannedKind::StreamReset(one, other));
-                return self.trigger(effect_us / 4, 0, PlannedKind::StreamReset(other, one));
+                self.trigger(effect_us / 4, 0, FaultKind::StreamReset(one, other));
+                return self.trigger(effect_us / 4, 0, FaultKind::StreamReset(other, one));
             }
-            Meanwhile::Kill => PlannedKind::Kill(vec![node]),
-            Meanwhile::PowerFailure => FaultKind::Crash(vec![node]).into(),
+            Meanwhile::Kill => FaultKind::Kill(vec![node]),
+            Meanwhile::PowerFailure => FaultKind::Crash(vec![node]),
         };
 
         // A late crash gives the node's other threads the most time to persist the half-done work.
@@ -236,7 +234,7 @@ impl<S: HasInvariants> World<S> {
         self.sites.conditional_crashes.push((node, PlannedFault::new(at_us, DOWNTIME_US, crash)));
     }
 
-    fn trigger(&mut self, delay_us: u64, for_us: u64, kind: PlannedKind) {
+    fn trigger(&mut self, delay_us: u64, for_us: u64, kind: FaultKind) {
         self.sites.triggered.push(PlannedFault::new(self.at + 1 + delay_us, for_us, kind));
     }
 }

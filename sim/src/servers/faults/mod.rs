@@ -216,6 +216,7 @@ impl<'a> Faults<'a> {
             | FaultKind::SlowDisk(..) => {}
             // `Cluster::damage` restarts the node, and `fit` removes the other two.
             FaultKind::Rot(_) | FaultKind::CrashPoint { .. } | FaultKind::LongTail => {}
+            kind => unreachable!("a scenario cannot list the fault {kind:?}"),
         }
     }
 

@@ -8,8 +8,9 @@ use super::{
 };
 use crate::{
     input::{
-        fault_table::FaultType,
-        plan::{Plan, PlannedFault, PlannedKind},
+        fault::FaultKind,
+        fault_table::FaultName,
+        plan::{Plan, PlannedFault},
         scenario::Setup,
     },
     run::{Verdict, property::HasProperties},
@@ -23,10 +24,10 @@ const MIN_PART_US: u64 = 2_000_000;
 const MIN_IDLE_US: u64 = 1_000_000;
 
 /// Returns the type of a fault, or that of its effect if it waits for a site.
-pub(super) fn effect_type(fault: &PlannedFault) -> FaultType {
+pub(super) fn effect_type(fault: &PlannedFault) -> FaultName {
     match &fault.kind {
-        PlannedKind::AtSite(fault) => fault.effect.into(),
-        kind => kind.fault_type(),
+        FaultKind::AtSite(fault) => fault.effect.into(),
+        kind => kind.fault_name(),
     }
 }
 

@@ -7,10 +7,7 @@ use super::{
 use crate::{
     events::annotation::Annotation,
     explore::sweep::caught,
-    input::{
-        plan::{PlannedFault, PlannedKind},
-        scenario::Setup,
-    },
+    input::{fault::FaultKind, plan::PlannedFault, scenario::Setup},
     run::{Verdict, property::HasProperties},
 };
 
@@ -21,7 +18,7 @@ const MARGIN_US: u64 = 500_000;
 
 /// Returns an entry for each stall that a fault has drawn in a run, or else that fault itself.
 fn entries<S: HasProperties>(fault: &PlannedFault, verdict: &Verdict<S>) -> Vec<PlannedFault> {
-    let PlannedKind::ThreadStalls(stalled) = fault.kind else { return vec![fault.clone()] };
+    let FaultKind::ThreadStalls(stalled) = fault.kind else { return vec![fault.clone()] };
 
     let mut entries = Vec::new();
     for (time_us, event) in &verdict.told {
@@ -32,7 +29,7 @@ fn entries<S: HasProperties>(fault: &PlannedFault, verdict: &Verdict<S>) -> Vec<
             // Its passes count from the start of the fault, but only in the start of the program that has stalled.
             let at_us = fault.at_us.max(time_us.saturating_sub(uptime_us));
             let for_us = time_us + MARGIN_US - at_us;
-            entries.push(PlannedFault::new(at_us, for_us, PlannedKind::ListedStall(node, line)));
+            entries.push(PlannedFault::new(at_us, for_us, FaultKind::ListedStall(node, line)));
         }
     }
     entries
@@ -47,7 +44,7 @@ where
     /// Lists the stalls of the best plan, and cuts them. That ties the plan to its seed and its requests, so it comes last.
     pub(super) fn cut_stalls(&mut self) {
         let mut listed = self.best.scenario.clone();
-        let draws = |fault: &PlannedFault| matches!(fault.kind, PlannedKind::ThreadStalls(_));
+        let draws = |fault: &PlannedFault| matches!(fault.kind, FaultKind::ThreadStalls(_));
         if !listed.extension.faults.iter().any(draws) {
             return;
         }

@@ -11,8 +11,8 @@ use crate::{
     events::annotation::Annotation,
     input::{
         fault::FaultKind,
-        fault_table::FaultType,
-        plan::{CodeSite, PlannedFault, PlannedKind, SiteEffect},
+        fault_table::FaultName,
+        plan::{CodeSite, PlannedFault, SiteEffect},
         scenario::{Action as _, Setup},
     },
     interface::system::RecordedOperationOf,
@@ -64,7 +64,7 @@ pub(super) fn anchored_faults<S: HasProperties>(
 
     let mut anchored = Vec::new();
     for fault in faults {
-        let PlannedKind::AtSite(waiting) = &fault.kind else {
+        let FaultKind::AtSite(waiting) = &fault.kind else {
             anchored.push((fault.at_us, fault.clone()));
             continue;
         };
@@ -140,7 +140,7 @@ where
     /// Removes all faults that only delay a thread, if there are others. They are the commonest, and the least harmful.
     pub(super) fn cut_delays(&mut self) {
         let mut candidate = self.best.scenario.clone();
-        candidate.extension.faults.retain(|fault| effect_type(fault) != FaultType::ThreadStall);
+        candidate.extension.faults.retain(|fault| effect_type(fault) != FaultName::ThreadStall);
         if !candidate.extension.faults.is_empty() && candidate != self.best.scenario {
             self.try_candidates(vec![candidate]);
         }
@@ -150,7 +150,7 @@ where
     /// that fault would seem necessary. A kill keeps them all.
     pub(super) fn prefer_kills(&mut self) {
         // A plan without any kill may be that of a test which has turned them off.
-        let is_kill = |fault: &PlannedFault| effect_type(fault) == FaultType::ProcessCrash;
+        let is_kill = |fault: &PlannedFault| effect_type(fault) == FaultName::ProcessCrash;
         let mut candidate = self.best.scenario.clone();
         if !candidate.extension.faults.iter().any(is_kill) {
             return;
@@ -158,12 +158,12 @@ where
 
         for fault in &mut candidate.extension.faults {
             match &mut fault.kind {
-                PlannedKind::AtSite(fault) if fault.effect.is_crash() => {
+                FaultKind::AtSite(fault) if fault.effect.is_crash() => {
                     fault.effect = SiteEffect::Kill
                 }
-                PlannedKind::FileCrashPoint { is_kill, .. } => *is_kill = true,
-                PlannedKind::Basic(FaultKind::Crash(nodes)) => {
-                    fault.kind = PlannedKind::Kill(nodes.clone());
+                FaultKind::FileCrashPoint { is_kill, .. } => *is_kill = true,
+                FaultKind::Crash(nodes) => {
+                    fault.kind = FaultKind::Kill(nodes.clone());
                 }
                 _ => {}
             }

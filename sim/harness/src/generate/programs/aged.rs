@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     generate::settings::{SYNC_US, Settings, aimed_seed},
-    input::{fault_table::FaultType, plan::CodeSite},
+    input::{fault_table::FaultName, plan::CodeSite},
     node::{checks::Checks, scenario::Plan},
     platform::role_site::{RECORDED_US, RoleSite},
     record::tally::{Tally, Topic},
@@ -104,12 +104,12 @@ impl Settings {
         let is_probed = !steering.sites.is_empty();
         let is_unbounded = steering.varies_duration
             && steering.varies_requests
-            && self.allows(FaultType::LongOutage);
+            && self.allows(FaultName::LongOutage);
 
         is_probed
             && is_unbounded
             && !self.is_fault_free
-            && self.allows(FaultType::AtSite)
+            && self.allows(FaultName::AtSite)
             && has_only_programs(checks)
     }
 

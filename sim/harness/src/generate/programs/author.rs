@@ -24,7 +24,7 @@ use crate::{
     explore::swarm::pick,
     generate::settings::Settings,
     input::{
-        fault_table::FaultType,
+        fault_table::FaultName,
         plan::{CodeSite, Meanwhile, SiteEffect, SiteFault},
     },
     node::{layout::Layout, task::TaskKind},
@@ -124,7 +124,7 @@ impl Author<'_> {
         }
 
         // These come first, because a cluster that is still recovering may refuse an action.
-        let has_wakes = fixed.is_none() && !style.ends_early && settings.allows(FaultType::AtSite);
+        let has_wakes = fixed.is_none() && !style.ends_early && settings.allows(FaultName::AtSite);
         let wakes = if has_wakes {
             WakeRound::deal(settings, layout, style, seed, &mut self.random)
         } else {
@@ -189,7 +189,7 @@ impl Author<'_> {
         learned: &BTreeSet<RoleSite>,
     ) -> Vec<Episode> {
         let Self { settings, layout, .. } = *self;
-        if !settings.allows(FaultType::AtSite) {
+        if !settings.allows(FaultName::AtSite) {
             return Vec::new();
         }
 
@@ -385,7 +385,7 @@ impl Author<'_> {
         if self.random.random_bool(crash_share) {
             let mut crashes = vec![Meanwhile::Kill, Meanwhile::PowerFailure];
             crashes.retain(|crash| {
-                crash.fault_type().is_some_and(|it| applies(it, node, self.settings, self.layout))
+                crash.fault_name().is_some_and(|it| applies(it, node, self.settings, self.layout))
             });
             all.extend((!crashes.is_empty()).then(|| pick(&crashes, &mut self.random)));
         }

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     explore::swarm::pick,
     generate::settings::aimed_seed,
-    input::{fault::FaultKind, fault_table::FaultType, plan::PlannedKind},
+    input::{fault::FaultKind, fault_table::FaultName},
     platform::topology::NodeId,
     util::random::Random,
 };
@@ -30,7 +30,7 @@ impl Nemesis<'_> {
         let for_us = self.random.random_range(self.shape.round_us / 8..=self.shape.round_us);
 
         let mut kinds = self.disturbances_of(node);
-        kinds.retain(|kind| self.settings.allows(kind.fault_type()));
+        kinds.retain(|kind| self.settings.allows(kind.fault_name()));
         if !kinds.is_empty() {
             // A seed's aimed run is half a cycle ahead of its first.
             let turn = (seed % kinds.len() as u64) as usize + round as usize * kinds.len() / 2;
@@ -61,22 +61,19 @@ impl Nemesis<'_> {
         }
     }
 
-    fn disturbances_of(&mut self, node: NodeId) -> Vec<PlannedKind> {
+    fn disturbances_of(&mut self, node: NodeId) -> Vec<FaultKind> {
         let random = &mut self.random;
         let mut kinds = vec![
-            FaultKind::SlowDisk(node, random.random_range(10_000..200_000)).into(),
-            PlannedKind::StalledFsync(node),
-            PlannedKind::Fragmentation(node),
+            FaultKind::SlowDisk(node, random.random_range(10_000..200_000)),
+            FaultKind::StalledFsync(node),
+            FaultKind::Fragmentation(node),
         ];
         if self.crashable_servers.contains(&node) {
-            kinds.push(
-                FaultKind::CrashPoint {
-                    node,
-                    steps: random.random_range(0..4),
-                    outputs: random.random_range(0..3),
-                }
-                .into(),
-            );
+            kinds.push(FaultKind::CrashPoint {
+                node,
+                steps: random.random_range(0..4),
+                outputs: random.random_range(0..3),
+            });
         }
 
         let mut peers = [self.roles.concat(), self.layout.clients()].concat();
@@ -93,23 +90,23 @@ impl Nemesis<'_> {
         let loss = 100 * u32::from(self.settings.message_loss);
         let duplicate = 100 * u32::from(self.settings.message_duplication);
         kinds.extend([
-            FaultKind::OneWay(from.clone(), to.clone()).into(),
-            PlannedKind::StreamReset(node, peer),
-            FaultKind::Slow(node, random.random_range(10_000..200_000)).into(),
-            PlannedKind::Clog(from, to),
-            FaultKind::Flapping(vec![node], random.random_range(20..300)).into(),
-            PlannedKind::HotSpot(self.layout.route(node)),
-            FaultKind::Storm { loss, duplicate, reorder: 100 }.into(),
-            FaultKind::LongTail.into(),
+            FaultKind::OneWay(from.clone(), to.clone()),
+            FaultKind::StreamReset(node, peer),
+            FaultKind::Slow(node, random.random_range(10_000..200_000)),
+            FaultKind::Clog(from, to),
+            FaultKind::Flapping(vec![node], random.random_range(20..300)),
+            FaultKind::HotSpot(self.layout.route(node)),
+            FaultKind::Storm { loss, duplicate, reorder: 100 },
+            FaultKind::LongTail,
         ]);
         kinds
     }
 
     fn add_timer_slack(&mut self, run_seed: u64) {
-        if Random::new(run_seed, FaultType::TimerSlack.name()).random_bool(TIMER_SLACK_SHARE) {
+        if Random::new(run_seed, FaultName::TimerSlack.name()).random_bool(TIMER_SLACK_SHARE) {
             let mut nodes = [self.roles.concat(), self.layout.clients()].concat();
             nodes.retain(|node| self.layout.may_pause(*node));
-            self.add(0, self.shape.load_us(), PlannedKind::TimerSlack(nodes));
+            self.add(0, self.shape.load_us(), FaultKind::TimerSlack(nodes));
         }
     }
 
@@ -120,7 +117,7 @@ impl Nemesis<'_> {
             Stalled::All => self.roles.concat(),
         };
         for node in nodes {
-            self.add(0, self.shape.load_us(), PlannedKind::ThreadStalls(node));
+            self.add(0, self.shape.load_us(), FaultKind::ThreadStalls(node));
         }
     }
 }

@@ -5,7 +5,10 @@ use std::ops::Range;
 use super::{nemesis::Nemesis, shape::MIN_ROUND_US};
 use crate::{
     explore::swarm::pick,
-    input::plan::{CodeSite, Meanwhile, PlannedKind, SiteEffect, SiteFault},
+    input::{
+        fault::FaultKind,
+        plan::{CodeSite, Meanwhile, SiteEffect, SiteFault},
+    },
     platform::{role_site::RoleSite, topology::NodeId},
     world::site_state::Occasion,
 };
@@ -104,9 +107,9 @@ impl Nemesis<'_> {
             let Episode { fault, companions, resets, .. } = episode;
             for (site, effect_us) in companions {
                 let second = SiteFault { site, effect_us, meanwhile: Vec::new(), ..fault.clone() };
-                self.add(at_us, shape.round_us.min(round.end - at_us), PlannedKind::AtSite(second));
+                self.add(at_us, shape.round_us.min(round.end - at_us), FaultKind::AtSite(second));
             }
-            self.add(at_us, until_us - at_us, PlannedKind::AtSite(fault));
+            self.add(at_us, until_us - at_us, FaultKind::AtSite(fault));
 
             for reset in resets {
                 self.add_from_round(reset, round);
@@ -126,7 +129,7 @@ impl Nemesis<'_> {
             (Trigger::Restart, _) => self.restart_one(episode.node, round.start),
             (Trigger::Crash(crash), _) => {
                 let for_us = self.shape.load_us() - round.start;
-                self.add(round.start, for_us, PlannedKind::AtSite(crash.clone()));
+                self.add(round.start, for_us, FaultKind::AtSite(crash.clone()));
             }
             (&Trigger::Outage { for_us }, _) => {
                 self.take_out_one(episode.node, round.start, for_us)
@@ -138,7 +141,7 @@ impl Nemesis<'_> {
     /// Lets a fault wait from some time in a round to the end of the load.
     fn add_from_round(&mut self, fault: SiteFault, round: &Range<u64>) {
         let at_us = self.random.random_range(round.clone());
-        self.add(at_us, self.shape.load_us() - at_us, PlannedKind::AtSite(fault));
+        self.add(at_us, self.shape.load_us() - at_us, FaultKind::AtSite(fault));
     }
 
     /// Loses, once in each round, a role's confirmation of a write to another role, which must then retry or fail.

@@ -2,7 +2,7 @@
 
 use crate::{
     generate::settings::Settings,
-    input::fault_table::FaultType,
+    input::fault_table::FaultName,
     node::{checks::Checks, scenario::Plan},
 };
 
@@ -30,7 +30,7 @@ impl Settings {
 
     /// Returns whether Python and Java report their lines. That changes their boot, so every other family does, in all its runs.
     pub(super) fn traces_lines(&self, seed: u64) -> bool {
-        let has_stalls = !self.is_fault_free && self.allows(FaultType::ThreadStall);
+        let has_stalls = !self.is_fault_free && self.allows(FaultName::ThreadStall);
         has_stalls && (seed / FAMILY_SEEDS) % 2 == 1
     }
 }

@@ -4,7 +4,7 @@ use super::{shape::Shape, style::Load};
 use crate::{
     explore::swarm::pick,
     generate::settings::Settings,
-    input::fault_table::FaultType,
+    input::fault_table::FaultName,
     node::{
         role::RoleOptions,
         scenario::{Call, Plan},
@@ -170,9 +170,9 @@ pub(super) fn avoid_outages(plan: &mut Plan, random: &mut Random) {
     }
 
     for fault in &plan.extension.faults {
-        let share = match fault.kind.fault_type() {
-            FaultType::Crash | FaultType::ProcessCrash => 1.0,
-            FaultType::Pause | FaultType::Partition => 0.6,
+        let share = match fault.kind.fault_name() {
+            FaultName::Crash | FaultName::ProcessCrash => 1.0,
+            FaultName::Pause | FaultName::Partition => 0.6,
             _ => continue,
         };
         let out = fault.kind.nodes();

@@ -45,9 +45,7 @@ use super::{
 use crate::{
     explore::swarm::{self, pick},
     input::{
-        fault_table::FaultType,
-        network::Network,
-        plan::{Meanwhile, PlannedKind},
+        fault::FaultKind, fault_table::FaultName, network::Network, plan::Meanwhile,
         scenario::MAX_CHANGES,
     },
     node::{
@@ -168,11 +166,11 @@ impl Settings {
             power_limit::enforce(&mut plan, max_nodes);
         }
         plan.extension.faults.retain(|fault| match &fault.kind {
-            PlannedKind::AtSite(fault) => [FaultType::AtSite, fault.effect.into()]
+            FaultKind::AtSite(fault) => [FaultName::AtSite, fault.effect.into()]
                 .into_iter()
-                .chain(fault.meanwhile.iter().filter_map(Meanwhile::fault_type))
+                .chain(fault.meanwhile.iter().filter_map(Meanwhile::fault_name))
                 .all(|part| self.allows(part)),
-            kind => self.allows(kind.fault_type()),
+            kind => self.allows(kind.fault_name()),
         });
 
         // In this order, shrinking removes entire rounds first.
@@ -254,7 +252,7 @@ impl Settings {
 
     /// Returns the least length of a sleep in a run with coarse timers. A late wake-up is a short pause.
     fn coarse_sleep_us(&self) -> u64 {
-        if self.is_fault_free || !self.allows(FaultType::Pause) { 0 } else { COARSE_SLEEP_US }
+        if self.is_fault_free || !self.allows(FaultName::Pause) { 0 } else { COARSE_SLEEP_US }
     }
 
     /// Adds the faults and the final requests that programs share with other kinds of node.
@@ -267,7 +265,7 @@ impl Settings {
             }
 
             // These apply to the services beside the programs, if there are any.
-            let of_services = [FaultType::TornLog, FaultType::TaskReordering].into_iter();
+            let of_services = [FaultName::TornLog, FaultName::TaskReordering].into_iter();
             add_conditions(plan, of_services.filter(|fault| checks.may_get(*fault)));
         }
 

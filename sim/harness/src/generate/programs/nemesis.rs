@@ -7,9 +7,7 @@ use crate::{
     explore::swarm::pick,
     generate::{settings::Settings, steering::Outage},
     input::{
-        fault::FaultKind,
-        fault_table::FaultType,
-        plan::{PlannedFault, PlannedKind},
+        fault::FaultKind, fault_table::FaultName, plan::PlannedFault,
         scenario::ScheduledAdminOperation,
     },
     node::{layout::Layout, membership::AdminStep},
@@ -38,21 +36,21 @@ pub(super) struct Nemesis<'a> {
 
 /// Returns whether a node may get a type of fault.
 pub(super) fn applies(
-    fault: FaultType,
+    fault: FaultName,
     node: NodeId,
     settings: &Settings,
     layout: &Layout<'_>,
 ) -> bool {
     let is_possible = match fault {
-        FaultType::Crash => layout.crashable_servers().contains(&node),
-        FaultType::CrashAll => {
+        FaultName::Crash => layout.crashable_servers().contains(&node),
+        FaultName::CrashAll => {
             // For a lone server it is an ordinary crash.
             let is_distinct = layout.crashable_servers().len() > 1;
-            layout.may_crash(node) && (is_distinct || settings.allows(FaultType::Crash))
+            layout.may_crash(node) && (is_distinct || settings.allows(FaultName::Crash))
         }
-        FaultType::ProcessCrash | FaultType::GracefulStop => layout.may_crash(node),
-        FaultType::Pause | FaultType::ThreadStall => layout.may_pause(node),
-        FaultType::Partition => layout.topology.role_of(2).is_some(),
+        FaultName::ProcessCrash | FaultName::GracefulStop => layout.may_crash(node),
+        FaultName::Pause | FaultName::ThreadStall => layout.may_pause(node),
+        FaultName::Partition => layout.topology.role_of(2).is_some(),
         _ => true,
     };
     is_possible && settings.allows(fault)
@@ -66,7 +64,7 @@ pub(super) fn draw_bystanders(
     random: &mut Random,
 ) -> Option<(NodeId, NodeId)> {
     let mut nodes = [layout.tested_roles().concat(), layout.clients()].concat();
-    if nodes.len() < 2 || !settings.allows(FaultType::StreamReset) {
+    if nodes.len() < 2 || !settings.allows(FaultName::StreamReset) {
         return None;
     }
 
@@ -100,7 +98,7 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    pub(super) fn add(&mut self, at_us: u64, for_us: u64, kind: impl Into<PlannedKind>) {
+    pub(super) fn add(&mut self, at_us: u64, for_us: u64, kind: FaultKind) {
         self.faults.push(PlannedFault::new(at_us, for_us, kind));
     }
 
@@ -125,7 +123,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Draws one of some faults that a node may get, by their weights.
-    pub(super) fn draw_fault<T: Copy + Into<FaultType>>(
+    pub(super) fn draw_fault<T: Copy + Into<FaultName>>(
         &mut self,
         choices: &[T],
         node: NodeId,
@@ -162,11 +160,11 @@ impl<'a> Nemesis<'a> {
     pub(super) fn take_out(&mut self, outage: Outage, nodes: Vec<NodeId>, at_us: u64, for_us: u64) {
         match outage {
             Outage::PowerFailure => self.add(at_us, for_us, FaultKind::Crash(nodes)),
-            Outage::Kill => self.add(at_us, for_us, PlannedKind::Kill(nodes)),
+            Outage::Kill => self.add(at_us, for_us, FaultKind::Kill(nodes)),
             Outage::Partition => self.add(at_us, for_us, FaultKind::Partition(nodes)),
             Outage::GracefulStop => {
                 for node in nodes {
-                    self.add(at_us, 0, PlannedKind::GracefulStop(node));
+                    self.add(at_us, 0, FaultKind::GracefulStop(node));
                 }
             }
             Outage::Pause => {

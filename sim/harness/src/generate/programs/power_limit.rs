@@ -3,8 +3,8 @@
 use crate::{
     input::{
         fault::FaultKind,
-        fault_table::FaultType,
-        plan::{Meanwhile, PlannedFault, PlannedKind, SiteEffect},
+        fault_table::FaultName,
+        plan::{Meanwhile, PlannedFault, SiteEffect},
     },
     node::scenario::Plan,
     platform::topology::NodeId,
@@ -27,36 +27,36 @@ pub(super) fn enforce(plan: &mut Plan, max_nodes: u32) {
 }
 
 /// Returns the faults that take the place of one.
-fn restrict(kind: PlannedKind, allowed: &[NodeId]) -> [Option<PlannedKind>; 2] {
+fn restrict(kind: FaultKind, allowed: &[NodeId]) -> [Option<FaultKind>; 2] {
     let (failing, spared): (Vec<_>, Vec<_>) =
         kind.nodes().into_iter().partition(|node| allowed.contains(node));
     let is_power_failure = |fault| {
-        use FaultType::{Crash, CrashAll, CrashPoint, FileCrashPoint};
+        use FaultName::{Crash, CrashAll, CrashPoint, FileCrashPoint};
         matches!(fault, Crash | CrashAll | CrashPoint | FileCrashPoint)
     };
 
     match kind {
-        PlannedKind::Basic(FaultKind::Crash(_)) => [
-            (!failing.is_empty()).then(|| FaultKind::Crash(failing).into()),
-            (!spared.is_empty()).then_some(PlannedKind::Kill(spared)),
+        FaultKind::Crash(_) => [
+            (!failing.is_empty()).then_some(FaultKind::Crash(failing)),
+            (!spared.is_empty()).then_some(FaultKind::Kill(spared)),
         ],
-        PlannedKind::AtSite(mut fault) if is_power_failure(fault.effect.into()) => {
+        FaultKind::AtSite(mut fault) if is_power_failure(fault.effect.into()) => {
             if failing.is_empty() {
                 fault.effect = SiteEffect::Kill;
             } else {
                 fault.effect = SiteEffect::PowerFailure;
                 fault.nodes = failing;
             }
-            [Some(PlannedKind::AtSite(fault)), None]
+            [Some(FaultKind::AtSite(fault)), None]
         }
-        PlannedKind::AtSite(mut fault) if !spared.is_empty() => {
+        FaultKind::AtSite(mut fault) if !spared.is_empty() => {
             for crash in fault.meanwhile.iter_mut().filter(|it| it.is_crash()) {
                 *crash = Meanwhile::Kill;
             }
-            [Some(PlannedKind::AtSite(fault)), None]
+            [Some(FaultKind::AtSite(fault)), None]
         }
         // The others have no equivalent among kills.
-        _ if is_power_failure(kind.fault_type()) && failing.is_empty() => [None, None],
+        _ if is_power_failure(kind.fault_name()) && failing.is_empty() => [None, None],
         _ => [Some(kind), None],
     }
 }

@@ -8,10 +8,7 @@ use super::nemesis::{Nemesis, RESTART_US, draw_bystanders};
 use crate::{
     explore::swarm::pick,
     generate::steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
-    input::{
-        fault_table::FaultType,
-        plan::{PlannedFault, PlannedKind},
-    },
+    input::{fault::FaultKind, fault_table::FaultName, plan::PlannedFault},
     platform::topology::NodeId,
 };
 
@@ -72,7 +69,7 @@ impl Nemesis<'_> {
     pub(super) fn expose_corruption(&mut self, faults: &[PlannedFault]) {
         let mut failing = None;
         for fault in faults {
-            let PlannedKind::Corruption(node) = fault.kind else { continue };
+            let FaultKind::Corruption(node) = fault.kind else { continue };
             failing = Some(node);
 
             // A restart of all lets the node become the leader.
@@ -83,10 +80,10 @@ impl Nemesis<'_> {
         // A restart is costly and a flip is not, so each gets some more.
         let Some(node) = failing else { return };
         for fault in self.faults.clone() {
-            let is_restart = ANY_RESTART.map(FaultType::from).contains(&fault.kind.fault_type());
+            let is_restart = ANY_RESTART.map(FaultName::from).contains(&fault.kind.fault_name());
             if is_restart && fault.kind.nodes().contains(&node) {
                 for _ in 0..self.random.random_range(0..=MAX_FURTHER_FLIPS) {
-                    self.add(fault.at_us, 0, PlannedKind::Corruption(node));
+                    self.add(fault.at_us, 0, FaultKind::Corruption(node));
                 }
             }
         }
@@ -164,8 +161,8 @@ impl Nemesis<'_> {
         let Some((one, other)) = pair else { return };
 
         let at_us = self.random.random_range(outage.start.midpoint(outage.end)..=outage.end);
-        self.add(at_us, 0, PlannedKind::StreamReset(one, other));
-        self.add(at_us, 0, PlannedKind::StreamReset(other, one));
+        self.add(at_us, 0, FaultKind::StreamReset(one, other));
+        self.add(at_us, 0, FaultKind::StreamReset(other, one));
     }
 
     pub(super) fn take_out_one(&mut self, node: NodeId, at_us: u64, for_us: u64) {
@@ -190,7 +187,7 @@ impl Nemesis<'_> {
         };
 
         // A test that turns off the crash of all assumes that some node keeps its memory.
-        if nodes.len() > 1 && !self.settings.allows(FaultType::CrashAll) {
+        if nodes.len() > 1 && !self.settings.allows(FaultName::CrashAll) {
             nodes = vec![first];
         }
 
@@ -226,7 +223,7 @@ impl Nemesis<'_> {
         for turn in 0..nodes.len() as u64 {
             let node = nodes.remove(self.random.random_range(0..nodes.len()));
             let at_us = turn * turn_us + self.random.random_range(turn_us / 2..=turn_us);
-            self.add(at_us, 0, PlannedKind::Upgrade(node));
+            self.add(at_us, 0, FaultKind::Upgrade(node));
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     style::{Load, Style},
 };
 use crate::{
-    explore::swarm::pick, generate::settings::Settings, input::fault_table::FaultType,
+    explore::swarm::pick, generate::settings::Settings, input::fault_table::FaultName,
     util::random::Random,
 };
 
@@ -81,7 +81,7 @@ impl Settings {
         let may_be_long = style.may_be_long
             && steering.varies_duration
             && steering.round_ms.is_none()
-            && self.allows(FaultType::LongOutage);
+            && self.allows(FaultName::LongOutage);
         let max_us = if may_be_long { *LENGTHS_US.end() } else { round_us };
         steering.outage_ms.as_ref().map_or(max_us, |lengths| max_us.min(1_000 * lengths.end()))
     }

@@ -165,7 +165,7 @@ impl Settings {
         plan.extension.faults = nemesis.faults;
         if let Some(max_nodes) = self.steering.power_failure_nodes {
             power_limit::enforce(&mut plan, max_nodes);
-            plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_type()));
+            plan.extension.faults.retain(|fault| self.allows(fault.kind.fault_name()));
         }
         load::avoid_outages(&mut plan, random);
 

@@ -19,7 +19,7 @@ use crate::{
     explore::swarm::pick,
     generate::settings::Settings,
     input::{
-        fault_table::FaultType,
+        fault_table::FaultName,
         plan::{CodeSite, SiteEffect},
     },
     node::layout::Layout,
@@ -101,7 +101,7 @@ impl Targets {
         let mut groups = Vec::new();
         for same in sites.chunk_by(|one, other| key(one) == key(other)) {
             let RoleSite { role, site, .. } = same[0];
-            if matches!(site, CodeSite::File(_)) && !settings.allows(FaultType::FileCrashPoint) {
+            if matches!(site, CodeSite::File(_)) && !settings.allows(FaultName::FileCrashPoint) {
                 continue;
             }
 

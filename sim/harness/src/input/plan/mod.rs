@@ -2,23 +2,21 @@
 
 mod fault;
 mod saved_run;
-mod site;
+mod stored_kind;
 
 use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+pub use self::fault::PlannedFault;
 pub(crate) use self::{
     fault::Conditions,
     saved_run::{FileHashes, SavedRun},
-    site::{CodeSite, Meanwhile, SiteEffect, ThreadSites},
 };
-pub use self::{
-    fault::{PlannedFault, PlannedKind},
-    site::SiteFault,
-};
+pub use super::site::SiteFault;
+pub(crate) use super::site::{CodeSite, Meanwhile, SiteEffect, ThreadSites};
 use super::{
-    fault::FaultName,
+    fault::{FaultKind, FaultName},
     network::Sent,
     scenario::{
         Action, AdminOperation, Scenario, ScenarioError, Setup, check_each, layout, location,
@@ -226,7 +224,7 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Plan
             for node in fault.kind.nodes() {
                 self.check_node_exists(node, "a fault")?;
             }
-            if let PlannedKind::AtSite(fault) = &fault.kind {
+            if let FaultKind::AtSite(fault) = &fault.kind {
                 fault
                     .further_nodes()
                     .try_for_each(|node| self.check_node_exists(node, "a fault"))?;

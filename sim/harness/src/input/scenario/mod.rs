@@ -407,7 +407,10 @@ impl<C: Setup, A: Action, W: AdminOperation + Serialize + DeserializeOwned> Scen
             }
             within("a fault's at_ms", fault.at_ms, 0..=MAX_MS)?;
             within("a fault's for_ms", fault.for_ms, 0..=MAX_MS)?;
-            fault.kind.check()
+            if !fault.kind.is_basic() {
+                return invalid(format!("a {} belongs in extension.faults", fault.kind.name()));
+            }
+            fault.kind.check(fault.at_ms * 1_000)
         })?;
 
         check_each("changes", &self.changes, |change| {

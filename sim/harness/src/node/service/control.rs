@@ -7,7 +7,7 @@ use super::{
     interface::{Env, current_link},
 };
 use crate::{
-    input::{fault::FaultKind, plan::PlannedKind},
+    input::fault::FaultKind,
     node::{
         boxed_spec::BoxedRequest,
         interface::{Node, Request, Response},
@@ -58,12 +58,12 @@ impl Control {
 
     /// Holds back all messages between two hosts, those in flight included.
     pub async fn hold(&self, one: impl fmt::Display, other: impl fmt::Display) {
-        self.apply(self.both_ways(&one, &other, PlannedKind::Clog).map(Command::BeginFault)).await;
+        self.apply(self.both_ways(&one, &other, FaultKind::Clog).map(Command::BeginFault)).await;
     }
 
     /// Delivers the messages that are held between two hosts, in order, and holds no more.
     pub async fn release(&self, one: impl fmt::Display, other: impl fmt::Display) {
-        self.apply(self.both_ways(&one, &other, PlannedKind::Clog).map(Command::EndFault)).await;
+        self.apply(self.both_ways(&one, &other, FaultKind::Clog).map(Command::EndFault)).await;
     }
 }
 
@@ -76,14 +76,14 @@ impl Control {
 
     /// Like [`crash`](Self::crash), but the machine closes the streams of the process, and refuses new ones.
     pub async fn kill(&self, host: impl fmt::Display) {
-        let faults = |node| [PlannedKind::ProcessCrash(node), crash(node)];
+        let faults = |node| [FaultKind::ProcessCrash(node), crash(node)];
         self.on_each(&host, |node| faults(node).map(Command::BeginFault).into()).await;
     }
 
     /// Starts a host that has crashed or been killed. If it is running, it is killed first.
     pub async fn restart(&self, host: impl fmt::Display) {
         let commands = |node| {
-            let faults = [PlannedKind::ProcessCrash(node), crash(node)];
+            let faults = [FaultKind::ProcessCrash(node), crash(node)];
             let begin = faults.clone().map(Command::BeginFault);
             begin.into_iter().chain(faults.map(Command::EndFault)).collect()
         };
@@ -92,12 +92,12 @@ impl Control {
 
     /// Pauses a host, whose inputs then wait.
     pub async fn pause(&self, host: impl fmt::Display) {
-        self.on_each(&host, |node| vec![Command::BeginFault(FaultKind::Pause(node).into())]).await;
+        self.on_each(&host, |node| vec![Command::BeginFault(FaultKind::Pause(node))]).await;
     }
 
     /// Lets a paused host go on.
     pub async fn resume(&self, host: impl fmt::Display) {
-        self.on_each(&host, |node| vec![Command::EndFault(FaultKind::Pause(node).into())]).await;
+        self.on_each(&host, |node| vec![Command::EndFault(FaultKind::Pause(node))]).await;
     }
 
     /// Starts a [spare](crate::Role::spares).
@@ -174,8 +174,8 @@ impl Control {
         &self,
         one: &dyn fmt::Display,
         other: &dyn fmt::Display,
-        fault: fn(Vec<NodeId>, Vec<NodeId>) -> PlannedKind,
-    ) -> [PlannedKind; 2] {
+        fault: fn(Vec<NodeId>, Vec<NodeId>) -> FaultKind,
+    ) -> [FaultKind; 2] {
         let one = self.hosts(one);
         let other = self.hosts(other);
         [fault(one.clone(), other.clone()), fault(other, one)]
@@ -202,12 +202,12 @@ impl Control {
     }
 }
 
-fn cut(from: Vec<NodeId>, to: Vec<NodeId>) -> PlannedKind {
-    FaultKind::OneWay(from, to).into()
+fn cut(from: Vec<NodeId>, to: Vec<NodeId>) -> FaultKind {
+    FaultKind::OneWay(from, to)
 }
 
-fn crash(node: NodeId) -> PlannedKind {
-    FaultKind::Crash(vec![node]).into()
+fn crash(node: NodeId) -> FaultKind {
+    FaultKind::Crash(vec![node])
 }
 
 impl Deref for Control {

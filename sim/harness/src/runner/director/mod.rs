@@ -18,7 +18,7 @@ use std::{
 use crate::{
     check::violation::Violation,
     events::log::StoryEvent,
-    input::{fault::FaultKind, plan::PlannedKind, scenario::ScheduledAdminOperation},
+    input::{fault::FaultKind, scenario::ScheduledAdminOperation},
     node::{
         adapter::{Adapter, Timer, running_nodes},
         boxed_spec::{BoxedRequest, BoxedValue},
@@ -309,10 +309,10 @@ impl<'a> Director<'a> {
         Ok(())
     }
 
-    fn check_fault(&self, host: NodeId, kind: &PlannedKind) -> Result<(), Violation> {
+    fn check_fault(&self, host: NodeId, kind: &FaultKind) -> Result<(), Violation> {
         let is_gone = |node: &NodeId| !self.shared.membership.borrow().is_member(*node);
         let gone = kind.nodes().into_iter().find(is_gone);
-        let Some(node) = gone.filter(|_| matches!(kind.basic(), Some(FaultKind::Crash(_)))) else {
+        let Some(node) = gone.filter(|_| matches!(kind, FaultKind::Crash(_))) else {
             return Ok(());
         };
 

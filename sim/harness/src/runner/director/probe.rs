@@ -13,7 +13,7 @@ use std::{
 
 use super::{Director, NodeRun, tasks::Assignment};
 use crate::{
-    input::{fault::FaultKind, plan::PlannedKind},
+    input::fault::FaultKind,
     node::{checks::micros, scenario::Call, task::TaskKind},
     platform::{role_site::record_wakes, topology::NodeId},
     record::{costs::Costs, tally::Topic},
@@ -248,10 +248,10 @@ impl<'a> Director<'a> {
                 probe.retry_at = Some(probe.began + MAX_ACTION_TIME);
                 self.start_task(run, assignment, Vec::new(), Some(MAX_ACTION_TIME));
             }
-            Some(ProbeStep::Pause(node)) => run.begin_open_fault(FaultKind::Pause(node).into()),
-            Some(ProbeStep::Resume(node)) => run.end_open_fault(&FaultKind::Pause(node).into()),
+            Some(ProbeStep::Pause(node)) => run.begin_open_fault(FaultKind::Pause(node)),
+            Some(ProbeStep::Resume(node)) => run.end_open_fault(&FaultKind::Pause(node)),
             Some(ProbeStep::Restart(nodes)) => {
-                let kill = PlannedKind::Kill(nodes);
+                let kill = FaultKind::Kill(nodes);
                 run.begin_open_fault(kill.clone());
                 run.end_open_fault(&kill);
             }

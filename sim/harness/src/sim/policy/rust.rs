@@ -11,7 +11,7 @@ use crate::{
         sweep::{FIRST_RERUNS, Failed, Reruns, SeedRun, Sweep, SweepState, add_later_pass},
     },
     generate::aimed_run,
-    input::fault_table::FaultType,
+    input::fault_table::FaultName,
     node::{adapter::Adapter, scenario::Plan},
     record::tally::Topic,
     run::Verdict,
@@ -183,7 +183,7 @@ impl RustPolicy<'_> {
     /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
     #[cfg_attr(feature = "lazy-engine", inline)]
     fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
-        if !self.sim.settings.allows(FaultType::LongOutage) {
+        if !self.sim.settings.allows(FaultName::LongOutage) {
             return None;
         }
 

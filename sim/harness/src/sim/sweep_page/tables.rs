@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     check::known_failure::KNOWN_FAILURE,
     explore::sweep::SweepResult,
-    input::{fault_table::FaultType, plan::CodeSite},
+    input::{fault_table::FaultName, plan::CodeSite},
     node::{checks::Checks, task::TaskKind},
     platform::role_site::RoleSite,
     record::tally::{Tally, Topic},
@@ -34,7 +34,7 @@ pub(super) fn all(summary: &Summary, failures: &[&Failure], checks: &Checks) -> 
     let tally = &summary.swept.tally;
     let style = checks.run_settings().story_style;
     let mut faults = tally.titled_faults(style);
-    faults.remove(FaultType::HotSpot.title(style));
+    faults.remove(FaultName::HotSpot.title(style));
     let known = tally
         .checks()
         .filter_map(|(name, runs)| Some(row([&name.strip_prefix(KNOWN_FAILURE)?, &runs], true)));

@@ -2,11 +2,7 @@
 
 use super::Builder;
 use crate::{
-    input::{
-        fault::FaultKind,
-        plan::{PlannedFault, PlannedKind},
-        scenario::StoryStyle,
-    },
+    input::{fault::FaultKind, plan::PlannedFault, scenario::StoryStyle},
     story::{
         narrator::HasNarrator,
         timeline::item::{Kind, State},
@@ -15,8 +11,8 @@ use crate::{
 
 impl<S: HasNarrator> Builder<'_, S> {
     /// Notes the duration of a planned fault, and returns its kind unless a further event begins it.
-    pub(super) fn time_planned_fault(&mut self, fault: PlannedFault) -> Option<PlannedKind> {
-        if fault.kind.basic().is_some() {
+    pub(super) fn time_planned_fault(&mut self, fault: PlannedFault) -> Option<FaultKind> {
+        if fault.kind.is_basic() {
             self.faults.announce(fault.for_us);
             return None;
         }
@@ -25,19 +21,17 @@ impl<S: HasNarrator> Builder<'_, S> {
     }
 
     /// Notes the duration of a fault of a basic kind that begins now.
-    pub(super) fn time_basic_fault(&mut self, kind: &FaultKind) -> PlannedKind {
-        let kind = kind.clone().into();
-        self.fault_us = self.faults.take_duration(self.now.at, &kind);
-        kind
+    pub(super) fn time_basic_fault(&mut self, kind: &FaultKind) {
+        self.fault_us = self.faults.take_duration(self.now.at, kind);
     }
 
-    pub(super) fn fault_begins(&mut self, kind: PlannedKind) {
+    pub(super) fn fault_begins(&mut self, kind: FaultKind) {
         let text = kind.beginning();
         self.add_fault(kind, StoryStyle::Events, &text);
     }
 
-    pub(super) fn add_fault(&mut self, kind: PlannedKind, style: StoryStyle, text: &str) {
-        let item = self.begin(Kind::Fault, &kind.nodes(), kind.fault_type().title(style), text);
+    pub(super) fn add_fault(&mut self, kind: FaultKind, style: StoryStyle, text: &str) {
+        let item = self.begin(Kind::Fault, &kind.nodes(), kind.fault_name().title(style), text);
         if kind.is_instantaneous() {
             self.end(item, State::Ok, "");
         } else {
@@ -46,11 +40,11 @@ impl<S: HasNarrator> Builder<'_, S> {
     }
 
     /// Keeps the item of the fault that begins now open until that fault ends.
-    pub(super) fn await_end(&mut self, kind: PlannedKind, item: usize) {
+    pub(super) fn await_end(&mut self, kind: FaultKind, item: usize) {
         self.faults.begin(self.now.at, self.fault_us, kind, item);
     }
 
-    pub(super) fn fault_ends(&mut self, kind: &PlannedKind) {
+    pub(super) fn fault_ends(&mut self, kind: &FaultKind) {
         if let Some(item) = self.faults.end(kind) {
             self.end(item, State::Ok, &kind.ending());
         }

@@ -221,10 +221,10 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             }
             StoryEvent::LostByScript(id) => self.deliver(*id, State::Lost, "DROPPED (by script)"),
             StoryEvent::FaultBegan(kind) => {
-                let kind = self.time_basic_fault(kind);
-                self.fault_begins(kind);
+                self.time_basic_fault(kind);
+                self.fault_begins(kind.clone());
             }
-            StoryEvent::FaultEnded(kind) => self.fault_ends(&kind.clone().into()),
+            StoryEvent::FaultEnded(kind) => self.fault_ends(kind),
             StoryEvent::Stopped(node, lost) => self.stop(*node, *lost),
             StoryEvent::Started(node) => self.start(*node),
             StoryEvent::Asked(node, change) => {

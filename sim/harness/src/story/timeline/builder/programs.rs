@@ -11,7 +11,7 @@ use crate::{
         fault::FaultKind,
         fault_titles::{KILL, POWER_FAILURE},
         network::Fate,
-        plan::{PlannedKind, SiteEffect},
+        plan::SiteEffect,
         scenario::StoryStyle,
     },
     story::{
@@ -38,8 +38,8 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
         let index = self.items.len();
         match event {
             StoryEvent::FaultBegan(kind) => {
-                let kind = self.time_basic_fault(kind);
-                self.program_fault_begins(kind);
+                self.time_basic_fault(kind);
+                self.program_fault_begins(kind.clone());
             }
             // TCP sends the segment again.
             StoryEvent::Sent(_, _, _, message, Fate::Lost)
@@ -98,36 +98,33 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
                     self.program_fault_begins(kind);
                 }
             }
-            Annotation::FaultEnded(PlannedKind::ProcessCrash(node)) => {
+            Annotation::FaultEnded(FaultKind::ProcessCrash(node)) => {
                 self.killable.extract_if(.., |other| *other == node).next();
             }
             other => self.annotate(other),
         }
     }
 
-    fn program_fault_begins(&mut self, kind: PlannedKind) {
+    fn program_fault_begins(&mut self, kind: FaultKind) {
         match kind {
-            PlannedKind::AtSite(fault) if fault.effect == SiteEffect::Stall => {
+            FaultKind::AtSite(fault) if fault.effect == SiteEffect::Stall => {
                 self.has_listed_stalls = true;
             }
-            PlannedKind::AtSite(_)
-            | PlannedKind::FileCrashPoint { .. }
-            | PlannedKind::HotSpot(_) => {}
-            PlannedKind::ListedStall(..) => self.has_listed_stalls = true,
-            PlannedKind::ProcessCrash(node) => self.killable.push(node),
-            PlannedKind::Kill(_)
-            | PlannedKind::Basic(FaultKind::Crash(_) | FaultKind::CrashAll) => {
+            FaultKind::AtSite(_) | FaultKind::FileCrashPoint { .. } | FaultKind::HotSpot(_) => {}
+            FaultKind::ListedStall(..) => self.has_listed_stalls = true,
+            FaultKind::ProcessCrash(node) => self.killable.push(node),
+            FaultKind::Kill(_) | FaultKind::Crash(_) | FaultKind::CrashAll => {
                 self.crash_begins(kind)
             }
-            PlannedKind::ConnectionReset { from, to, .. } => {
+            FaultKind::ConnectionReset { from, to, .. } => {
                 self.resets.extend([(from, to), (to, from)].map(|link| (link, self.now.order)));
                 self.add_program_fault(kind);
             }
-            PlannedKind::StreamReset(node, peer) => {
+            FaultKind::StreamReset(node, peer) => {
                 self.resets.insert((node, peer), self.now.order);
 
                 // The resets of the two ends are one fault to a reader.
-                let reverse = beginning(&PlannedKind::StreamReset(peer, node));
+                let reverse = beginning(&FaultKind::StreamReset(peer, node));
                 let mut simultaneous =
                     self.items.iter().rev().take_while(|item| item.start.at == self.now.at);
                 if !simultaneous.any(|item| item.start.text == reverse) {
@@ -140,12 +137,12 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
         }
     }
 
-    fn add_program_fault(&mut self, kind: PlannedKind) {
+    fn add_program_fault(&mut self, kind: FaultKind) {
         let text = beginning(&kind);
         self.add_fault(kind, StoryStyle::Causes, &text);
     }
 
-    fn crash_begins(&mut self, kind: PlannedKind) {
+    fn crash_begins(&mut self, kind: FaultKind) {
         let crashed = kind.nodes();
 
         // A fault at the site of a file operation has struck an instant ago, and now only keeps its node down.
@@ -160,7 +157,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
         }
 
         let is_killed =
-            |node: &u32| matches!(kind, PlannedKind::Kill(_)) || self.killable.contains(node);
+            |node: &u32| matches!(kind, FaultKind::Kill(_)) || self.killable.contains(node);
         let (killed, unpowered): (Vec<u32>, Vec<u32>) =
             crashed.iter().copied().partition(is_killed);
         let text = match (&killed[..], &unpowered[..]) {
@@ -238,12 +235,12 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
 }
 
 /// Describes the start of a fault in the words of its title. A program has connections, and no crash of an unstated kind.
-fn beginning(kind: &PlannedKind) -> String {
+fn beginning(kind: &FaultKind) -> String {
     match kind {
-        PlannedKind::StreamReset(node, peer) => {
+        FaultKind::StreamReset(node, peer) => {
             format!("n{node}'s connections to n{peer} are reset")
         }
-        PlannedKind::Basic(FaultKind::CrashPoint { node, steps, outputs }) => format!(
+        FaultKind::CrashPoint { node, steps, outputs } => format!(
             "power failure within a step: n{node} will lose power after {} and {} of the next",
             count(*steps, "more step"),
             count(*outputs, "output")

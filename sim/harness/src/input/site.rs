@@ -7,14 +7,14 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::input::{
-    fault_table::FaultType,
+    fault_table::FaultName,
     scenario::validation::{MAX_US, Validation, invalid, within},
 };
 
 const MAX_MEANWHILE: usize = 16;
 
 /// A place in a program's code, known by a hash of what the program does there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum CodeSite {
     /// Before a kind of file operation.
     File(u32),
@@ -47,7 +47,7 @@ impl fmt::Display for CodeSite {
 }
 
 /// The effect of a fault at a site.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum SiteEffect {
     PowerFailure,
     PowerFailureOfAll,
@@ -79,7 +79,7 @@ impl SiteEffect {
 }
 
 /// The type of fault whose name turns the effect off, and whose weight it has.
-impl From<SiteEffect> for FaultType {
+impl From<SiteEffect> for FaultName {
     fn from(effect: SiteEffect) -> Self {
         match effect {
             SiteEffect::PowerFailure => Self::Crash,
@@ -95,7 +95,7 @@ impl From<SiteEffect> for FaultType {
 }
 
 /// Something else that happens while the effect of a fault at a site lasts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum Meanwhile {
     /// This many of the plan's next requests are due at once.
     Requests(u32),
@@ -110,11 +110,11 @@ pub(crate) enum Meanwhile {
 
 impl Meanwhile {
     /// Returns the type of its fault, if it is one.
-    pub(crate) fn fault_type(&self) -> Option<FaultType> {
+    pub(crate) fn fault_name(&self) -> Option<FaultName> {
         match self {
-            Self::Reset(..) => Some(FaultType::StreamReset),
-            Self::Kill => Some(FaultType::ProcessCrash),
-            Self::PowerFailure => Some(FaultType::Crash),
+            Self::Reset(..) => Some(FaultName::StreamReset),
+            Self::Kill => Some(FaultName::ProcessCrash),
+            Self::PowerFailure => Some(FaultName::Crash),
             Self::Requests(_) | Self::Action(..) => None,
         }
     }
@@ -133,7 +133,7 @@ impl Meanwhile {
 }
 
 /// A fault that hits the first of some nodes to reach a place in its code.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SiteFault {
     pub(crate) nodes: Vec<u32>,
