@@ -288,7 +288,9 @@ pub fn run(args: &DevArgs) -> Result<bool> {
 fn check_against_ring(args: &DevArgs, ring: &Ring) -> Result<()> {
     let expected =
         RingSettings { replication: args.replication.map(usize::from), ..RingSettings::default() };
-    let Some(mismatch) = expected.or_chosen(args.limits.to_limits()).mismatch(ring) else {
+    let first_limits = None; // Each node checks those itself.
+    let Some(mismatch) = expected.or_chosen(args.limits.to_limits()).mismatch(ring, first_limits)
+    else {
         return Ok(());
     };
     bail!("--data holds a cluster with other settings: {mismatch}")

@@ -148,7 +148,7 @@ fn check_cluster(
         server.links.check_cluster(theirs)?;
     }
 
-    match expected.mismatch(ring) {
+    match expected.mismatch(ring, server.first_limits) {
         // A mismatch has no refusal of its own. `Address` is used because it is final and carries a text.
         Some(mismatch) => Err(Refusal::Address(mismatch)),
         None => Ok(()),

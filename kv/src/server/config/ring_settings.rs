@@ -1,5 +1,7 @@
 //! The settings that all members of a cluster share, as a joining node expects them.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use crate::core::{
@@ -34,29 +36,32 @@ impl RingSettings {
         }
     }
 
-    /// Describes the first value that differs from the ring's. A lower limit does not, if the ring may have raised it.
-    pub fn mismatch(&self, ring: &Ring) -> Option<String> {
+    /// Describes the first value that contradicts the ring. A limit may be any that the cluster can have had: from the one in
+    /// `first_limits`, with which it was formed, up to the ring's.
+    pub fn mismatch(&self, ring: &Ring, first_limits: Option<Limits>) -> Option<String> {
+        let factor = ring.replication();
         let limits = ring.limits();
-        let may_be_raised = ring.may_have_raised_limits();
-        flag_mismatch("--replication", self.replication, ring.replication(), false)
-            .or_else(|| flag_mismatch("--max-key", self.max_key, limits.key, may_be_raised))
-            .or_else(|| flag_mismatch("--max-value", self.max_value, limits.value, may_be_raised))
+        let lowest = if ring.may_have_raised_limits() {
+            first_limits.unwrap_or(Limits { key: 0, value: 0 })
+        } else {
+            limits
+        };
+
+        flag_mismatch("--replication", self.replication, factor..=factor)
+            .or_else(|| flag_mismatch("--max-key", self.max_key, lowest.key..=limits.key))
+            .or_else(|| flag_mismatch("--max-value", self.max_value, lowest.value..=limits.value))
     }
 }
 
+/// Describes a value outside `allowed`, which ends with the ring's.
 fn flag_mismatch(
     flag: &str,
     expected: Option<usize>,
-    actual: usize,
-    may_be_raised: bool,
+    allowed: RangeInclusive<usize>,
 ) -> Option<String> {
-    let expected = expected?;
-    let is_compatible = if may_be_raised { expected <= actual } else { expected == actual };
-    if is_compatible {
-        return None;
-    }
-
-    let has = if may_be_raised { "has" } else { "was formed with" };
+    let expected = expected.filter(|expected| !allowed.contains(expected))?;
+    let (lowest, actual) = allowed.into_inner();
+    let has = if lowest == actual { "was formed with" } else { "has" };
     Some(format!(
         "{flag} is {expected}, but the cluster {has} {actual}; use that value, or omit the option"
     ))

@@ -54,12 +54,13 @@ use super::{
     },
     storage::{
         data_dir::{DirLock, OpenJournal},
+        first_limits,
         journal_writer::Writer,
         peer_instances,
     },
 };
 use crate::{
-    core::types::{Epoch, NodeId},
+    core::types::{Epoch, Limits, NodeId},
     node::{
         Node,
         durability::{group_commit::Commit, recovery::Recovered},
@@ -241,6 +242,8 @@ pub struct Server {
     pub(super) links: Arc<Links>,
     /// The directory in which the peers' instance ids are persisted, unless the node is in-memory.
     member_dir: Option<PathBuf>,
+    /// The limits with which the cluster was formed, if this member knows them.
+    pub(super) first_limits: Option<Limits>,
     pub(super) scripts: Scripts,
     pub(super) largest_value: LargestValue,
     /// One permit for each byte of [`write_budget_bytes`].
@@ -303,6 +306,7 @@ impl Server {
         let recovered = recovered.with_nonce(random());
         let awaits_placement =
             placement::begin_initial_placement(&process.profile, &ring, me, member_dir.as_deref());
+        let first_limits = first_limits::load_or_store(&ring, member_dir.as_deref());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
 
         let mut writer = None;
@@ -328,6 +332,7 @@ impl Server {
             client,
             links,
             member_dir,
+            first_limits,
             scripts: Scripts::new(),
             largest_value: LargestValue::default(),
             write_budget: Arc::new(Semaphore::new(write_budget_bytes())),

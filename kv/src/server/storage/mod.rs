@@ -1,6 +1,7 @@
 //! The data directory and the journal writer.
 
 pub(super) mod data_dir;
+pub(super) mod first_limits;
 pub(super) mod initial_placement;
 pub(super) mod journal_writer;
 pub(super) mod lineage;

@@ -17,7 +17,8 @@ use crate::{
         },
         state::{ProcessState, security::NO_PEER_CREDENTIALS},
         storage::{
-            data_dir::{DataDir, LastMember, OpenJournal, record_owner},
+            data_dir::{DataDir, LastMember, OpenJournal, last_journal, record_owner},
+            first_limits,
             salvage::Salvage,
         },
     },
@@ -203,7 +204,9 @@ fn check_stored_ring(process: &ProcessState, ring: &Ring) -> Result<()> {
         expected.replication = Some(replication);
     }
 
-    let Some(mismatch) = expected.mismatch(ring) else { return Ok(()) };
+    let member_dir = settings.data.as_deref().and_then(last_journal);
+    let first_limits = member_dir.as_deref().and_then(first_limits::read);
+    let Some(mismatch) = expected.mismatch(ring, first_limits) else { return Ok(()) };
     bail!(
         "the data directory contradicts the options: {mismatch}; nothing was changed. `orrery limits` raises the limits \
          of a running cluster, and another --replication needs a new one"
@@ -231,15 +234,25 @@ fn check_member(
         return Ok(());
     };
 
-    // Clients would take this node for a member of the other cluster, and find none of its data.
+    // Clients would take this node for a member of the other cluster, and find none of its data. A sole founder that has
+    // dropped --initial-cluster is rejected too: it has the same directory and options as a node that was started alone
+    // by mistake, and silence at the other addresses proves nothing.
     let (Start::Form { members, .. } | Start::Join { members }) = &settings.start;
     let names_others = members.iter().any(|address| *address != settings.advertise_peer);
     ensure!(
         !(names_others && ring.has_always_had_one_member()),
         "the data directory contradicts the options: it holds a cluster of this node alone, but --initial-cluster or --join \
          names other nodes; nothing was changed. To be one of their members, start with an empty directory (--data). To \
-         continue alone, omit those options"
+         continue alone, omit those options, or set --initial-cluster to {}",
+        settings.advertise_peer
     );
+    if names_others && ring.members().len() == 1 {
+        warn!(
+            node = %me,
+            hint = "they apply only to a first start; `orrery join ADDRESS` moves an empty node to another cluster",
+            "ignoring --initial-cluster and --join; staying a cluster of one"
+        );
+    }
 
     if member.address != settings.advertise_peer {
         warn!(node = %me, from = member.address, to = settings.advertise_peer, "peer address has changed");
@@ -250,32 +263,4 @@ fn check_member(
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::core::{
-        env::Entry,
-        record::{Record, Version},
-        ring::RING_SIZE,
-        time::Timestamp,
-        types::{Key, NodeId},
-    };
-
-    /// Joining removes the old journal, which may hold the only copy.
-    #[test]
-    fn records_of_another_cluster_block_the_join() {
-        let ring = |name| Ring::form(&["h1:1".into()], 1, RING_SIZE).unwrap().named(name).unwrap();
-        let begins_in = |name| {
-            let mut held = Recovered::default();
-            held.take(Entry::Ring(Arc::new(ring("one"))));
-            let version = Version { timestamp: Timestamp(1), node: NodeId(1) };
-            held.take(Entry::Record(Key::trusted("k"), Record { version, value: None }));
-            let (origin, records) = SalvagedRecords::of_member(held).for_join();
-            origin.check(&ring(name)).map(|()| records.counts().0)
-        };
-
-        assert_eq!(begins_in("one").unwrap(), 1);
-        assert!(begins_in("another").unwrap_err().to_string().contains("nothing was changed"));
-    }
-}
+mod tests;
