@@ -24,7 +24,11 @@ use crate::{
         types::NodeId,
     },
     node::sync::atomic::Ordering::Acquire,
-    server::{config::ring_settings::min_client_memory, shared::status::Profile, state::Server},
+    server::{
+        config::ring_settings::min_client_memory,
+        shared::{membership::Membership, status::Profile},
+        state::Server,
+    },
     wire::Refusal,
 };
 
@@ -86,18 +90,17 @@ pub fn is_assignment_due(server: &Server, ring: &Ring) -> bool {
 /// member computes that ring alone, and knows only its own options.
 pub async fn assign_initial(server: Arc<Server>) {
     let mut ticks_waited = 0;
-    let mut has_seen_rebalance = false;
+    let membership = server.node.ports().membership();
     while server.awaits_placement.load(Acquire) {
         tokio::time::sleep(POLL_INTERVAL).await;
         fires!(POLL_INTERVAL);
 
         // Wait for a rebalance in progress. One that is cancelled must not begin again.
-        let ring = server.node.ring();
+        let Membership { ring, may_have_rebalanced, .. } = membership.borrow().clone();
         if ring.is_rebalancing() {
-            has_seen_rebalance = true;
             continue;
         }
-        if has_seen_rebalance || ring.has_placements() {
+        if may_have_rebalanced || ring.has_placements() {
             break;
         }
         let Ok(placements) = configured(&server, &ring) else { continue };

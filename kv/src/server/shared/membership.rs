@@ -21,6 +21,8 @@ pub struct Membership {
     pub is_member: bool,
     /// The node's zone and weight in the last ring that contained it.
     pub(crate) placement: Placement,
+    /// Whether any ring since the node's start is a rebalance, or may be one that the node has missed.
+    pub(crate) may_have_rebalanced: bool,
 }
 
 impl Membership {
@@ -62,7 +64,8 @@ impl MembershipSender {
         };
 
         let placement = ring.placement_of(me).clone();
-        let membership = Membership { ring, last, is_member, placement };
+        let may_have_rebalanced = ring.is_rebalancing();
+        let membership = Membership { ring, last, is_member, placement, may_have_rebalanced };
         Self { me, membership: watch::Sender::new(membership) }
     }
 
@@ -83,6 +86,7 @@ impl MembershipSender {
             if membership.is_member {
                 membership.placement.clone_from(ring.placement_of(self.me));
             }
+            membership.may_have_rebalanced |= ring.may_have_rebalanced_since(&membership.ring);
             membership.ring = ring.clone();
             true
         });

@@ -305,7 +305,7 @@ impl Server {
         };
         let recovered = recovered.with_nonce(random());
         let awaits_placement =
-            placement::begin_initial_placement(&process.profile, &ring, me, member_dir.as_deref());
+            placement::begin_initial_placement(&process.profile, &ring, me, open_journal.as_ref());
         let first_limits = first_limits::load_or_store(&ring, member_dir.as_deref());
         let node = Arc::new(Node::start(me, &settings.node, ring, recovered, ports));
 

@@ -1,7 +1,5 @@
 //! This node's zone, and whether its options are yet to reach the ring.
 
-use std::path::Path;
-
 use super::{FIRST_RING, ProcessState, Server};
 use crate::{
     core::{
@@ -9,7 +7,11 @@ use crate::{
         types::NodeId,
     },
     node::sync::atomic::Ordering,
-    server::{platform::blocking, shared::status::Profile, storage::initial_placement},
+    server::{
+        platform::blocking,
+        shared::status::Profile,
+        storage::{data_dir::OpenJournal, initial_placement},
+    },
 };
 
 /// Returns whether a member has formed its cluster with a zone or a weight that is not in effect yet, and records that in its
@@ -18,12 +20,16 @@ pub(super) fn begin_initial_placement(
     profile: &Profile,
     ring: &Ring,
     me: NodeId,
-    member_dir: Option<&Path>,
+    journal: Option<&OpenJournal>,
 ) -> bool {
+    let member_dir = journal.map(|journal| journal.dir.as_path());
     let current = ring.placement_of(me);
     let is_initial =
         ring.epoch() == FIRST_RING || member_dir.is_some_and(initial_placement::is_pending);
-    let is_pending = is_initial && profile.placement_or(current) != *current;
+    // The marker outlives a rebalance if the process stops soon after it. One that was cancelled must not begin again.
+    let has_ended =
+        journal.is_some_and(|journal| journal.rings.may_have_rebalanced) && !ring.is_rebalancing();
+    let is_pending = is_initial && !has_ended && profile.placement_or(current) != *current;
 
     if is_initial && let Some(dir) = member_dir {
         initial_placement::set_pending(dir, is_pending);

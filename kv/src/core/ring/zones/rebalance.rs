@@ -91,6 +91,21 @@ impl Ring {
         self.value.sections.targets.keys().any(|id| self.members()[id].state.is_old())
     }
 
+    /// Returns whether this ring is a rebalance, or one may lie between `earlier` and it. A cancelled rebalance leaves
+    /// nothing but two epochs and the feature of sections, so this counts the epochs that other changes must have taken.
+    #[allow(dead_code, reason = "only the server calls it")]
+    pub(crate) fn may_have_rebalanced_since(&self, earlier: &Ring) -> bool {
+        let has_admitted = self.value.next_id != earlier.value.next_id;
+        let other_epochs = if has_admitted && !self.is_joint() {
+            2 // The ring with the joiner, and the final one.
+        } else {
+            u64::from(has_admitted || earlier.is_joint())
+        };
+
+        let has_spare_epochs = self.epoch().0 >= earlier.epoch().0 + other_epochs + 2;
+        self.is_rebalancing() || (has_spare_epochs && self.value.policy.has(Feature::Sections))
+    }
+
     /// Returns whether the limits may differ from those of the first ring. They cannot before a change has needed sections,
     /// which the encoding keeps from then on.
     pub fn may_have_raised_limits(&self) -> bool {

@@ -132,6 +132,8 @@ pub struct OpenJournal {
     pub recovered: Recovered,
     /// Whether the journal shows that the member was evicted.
     pub was_evicted: bool,
+    /// The rings that the journal had when it was opened.
+    pub rings: RingHistory,
     pub log: Log<Directory>,
     /// Entries to write first.
     pub pending: Pending,
@@ -268,7 +270,7 @@ impl DataDir {
             let pending = Pending::default();
             let lock = self.lock.clone();
             let open_journal =
-                OpenJournal { dir: path, recovered, was_evicted, log, pending, lock };
+                OpenJournal { dir: path, recovered, was_evicted, rings, log, pending, lock };
             return Ok(LastMember::Member(identity, Box::new(open_journal)));
         }
         Ok(LastMember::Nothing)
@@ -373,7 +375,8 @@ impl DataDir {
         let number = self.current.fetch_add(1, Ordering::Relaxed) + 1;
         self.remove_others(number);
         let lock = self.lock.clone();
-        Ok(OpenJournal { dir: path, recovered, was_evicted: false, log, pending, lock })
+        let rings = RingHistory::default();
+        Ok(OpenJournal { dir: path, recovered, was_evicted: false, rings, log, pending, lock })
     }
 }
 

@@ -1,18 +1,20 @@
-//! The rings in a journal, which show a member's last address, and whether it left or was evicted.
+//! The rings in a journal, which show a member's last address, whether it left or was evicted, and past rebalances.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::core::{
     env::Entry,
-    ring::MemberState,
+    ring::{MemberState, Ring},
     types::{Epoch, NodeId},
 };
 
 /// The membership history in a journal.
 #[derive(Default)]
-pub(super) struct RingHistory {
-    latest_epoch: Option<Epoch>,
+pub struct RingHistory {
+    latest: Option<Arc<Ring>>,
     members: BTreeMap<NodeId, LastSeen>,
+    /// Whether any ring is a rebalance, or may be one that the member has missed.
+    pub may_have_rebalanced: bool,
 }
 
 /// A member in the last ring that contains it.
@@ -27,7 +29,11 @@ impl RingHistory {
     pub(super) fn record(&mut self, entry: &Entry) {
         let Entry::Ring(ring) = entry else { return };
         let epoch = ring.epoch();
-        self.latest_epoch = self.latest_epoch.max(Some(epoch));
+        let latest = self.latest.get_or_insert_with(|| ring.clone());
+        self.may_have_rebalanced |= ring.may_have_rebalanced_since(latest);
+        if epoch > latest.epoch() {
+            *latest = ring.clone();
+        }
 
         for (id, member) in ring.members() {
             // Compaction appends old rings again, so they may come out of order.
@@ -55,7 +61,7 @@ impl RingHistory {
     /// marked it `Evicted`, and a ring remembers only the latest cancelled joins.
     pub(super) fn evicted(&self, me: NodeId) -> bool {
         let Some(last) = self.members.get(&me) else { return false };
-        let is_gone = self.latest_epoch > Some(last.epoch);
+        let is_gone = self.latest.as_ref().is_some_and(|latest| latest.epoch() > last.epoch);
         is_gone && last.state != MemberState::Leaving
     }
 }

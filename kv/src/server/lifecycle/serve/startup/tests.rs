@@ -42,6 +42,11 @@ impl Founder {
         Self { data, settings, options: Options::default() }
     }
 
+    fn with_weight(mut self) -> Self {
+        self.options.weight = Some(weight());
+        self
+    }
+
     fn start(&self) -> Result<Arc<Server>> {
         let Self { data, settings, options } = self;
         let security = Security::load(options, settings)?;
@@ -118,6 +123,55 @@ fn cancelled_rebalance(ring: &Ring) -> [Ring; 2] {
     let joint = ring.rebalanced(&placements).unwrap().unwrap();
     let cancelled = joint.after(&[Change::Cancel(joint.epoch())].into(), false).unwrap();
     [joint, cancelled]
+}
+
+/// Returns whether the node stops to wait for its initial weight, without any ring change.
+async fn leaves_weight_to_operator(server: &Arc<Server>) -> bool {
+    let before = server.node.ring();
+    let assignment = timeout(Duration::from_secs(1), zones::assign_initial(server.clone()));
+    assignment.await.is_ok() && server.node.ring() == before
+}
+
+#[tokio::test]
+async fn initial_placement_ends_with_a_rebalance_between_two_polls() {
+    let founder = Founder::of(&PEERS).with_weight();
+    let server = founder.start().unwrap();
+    adopt(&server, &cancelled_rebalance(&server.node.ring())).await;
+    assert!(leaves_weight_to_operator(&server).await);
+}
+
+#[tokio::test]
+async fn initial_placement_ends_with_a_rebalance_that_the_node_has_missed() {
+    let founder = Founder::of(&PEERS).with_weight();
+    let server = founder.start().unwrap();
+    let [_, cancelled] = cancelled_rebalance(&server.node.ring());
+    adopt(&server, &[cancelled]).await;
+    assert!(leaves_weight_to_operator(&server).await);
+}
+
+#[tokio::test]
+async fn initial_placement_ends_with_a_rebalance_before_a_restart() {
+    for missed in [0, 1] {
+        let founder = Founder::of(&PEERS).with_weight();
+        let server = founder.start().unwrap();
+        adopt(&server, &cancelled_rebalance(&server.node.ring())[missed..]).await;
+        stop(server).await;
+
+        assert!(leaves_weight_to_operator(&founder.start().unwrap()).await, "{missed} missed");
+    }
+}
+
+#[tokio::test]
+async fn initial_placement_outlasts_a_replacement_and_a_restart() {
+    for missed in [0, 1] {
+        let founder = Founder::of(&PEERS).with_weight();
+        let server = founder.start().unwrap();
+        adopt(&server, &replacement(&server.node.ring())[missed..]).await;
+        assert!(!leaves_weight_to_operator(&server).await, "{missed} missed");
+        stop(server).await;
+
+        assert!(!leaves_weight_to_operator(&founder.start().unwrap()).await, "{missed} missed");
+    }
 }
 
 #[tokio::test]
