@@ -1,6 +1,6 @@
 //! The causes of error replies that have no code of their own.
 //!
-//! A code cannot change, and released nodes distinguish these causes only by their words. Those words are therefore part of the
+//! A code cannot change, and nodes distinguish these causes only by their words. Those words are therefore part of the
 //! client protocol. This module decodes them, so that the commands branch on a type.
 
 use crate::{

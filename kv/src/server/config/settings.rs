@@ -10,7 +10,7 @@ use crate::{
     wire::Join,
 };
 
-/// The error text of `RING` commands while the process is not in a ring. Released programs match it.
+/// The error text of `RING` commands while the process is not in a ring. The command line matches it.
 pub const NOT_A_MEMBER_YET: &str =
     "this process is not a member of a ring yet; ask a member, or retry";
 /// The error text of a rebalance that does not fit in memory yet. On this error, the command line waits and retries.
