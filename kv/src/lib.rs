@@ -80,7 +80,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-#[doc(hidden)]
+// The other builds omit the server or the command line, and so the callers of many private items.
+#![cfg_attr(any(madsim, not(feature = "server")), allow(dead_code, unused_imports))]
+
 #[macro_use]
 pub mod knobs;
 
@@ -111,6 +113,7 @@ pub mod server {
 #[cfg(all(feature = "server", madsim))]
 #[allow(clippy::disallowed_types, reason = "the simulation has one thread")]
 #[allow(clippy::disallowed_methods)]
+#[warn(dead_code, unused_imports)]
 pub mod simnet;
 #[cfg(all(feature = "server", not(madsim)))]
 mod tls;

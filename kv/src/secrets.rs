@@ -45,7 +45,6 @@ impl fmt::Debug for Password {
 }
 
 /// Removes what [`Password::read`] ignores around a password, so that a file means the same when it is put in a variable.
-#[allow(dead_code, reason = "the simulation builds no command line")]
 pub(crate) fn without_line_ends(bytes: &[u8]) -> &[u8] {
     let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let mut lines =

@@ -38,7 +38,6 @@ pub const MAX_ADDRESS: usize = 300;
 /// The size in bytes at which a frame is closed. The next message starts a new frame.
 const TARGET_FRAME_LEN: usize = 64 * 1024;
 /// The size of the length that precedes a frame's content.
-#[allow(dead_code, reason = "only the server reads it")]
 pub(crate) const FRAME_HEADER_BYTES: usize = size_of::<u32>();
 /// The first bytes of a connection.
 const MAGIC: [u8; 4] = *b"ORRY";

@@ -4,8 +4,6 @@
 pub mod canonical;
 pub mod clock;
 mod clock_votes;
-// Public for the models only. It is not part of the stable API.
-#[doc(hidden)]
 pub mod conditional;
 pub(crate) mod correction;
 pub mod detector;

@@ -50,7 +50,6 @@ impl Level {
     }
 
     /// Returns whether the replicas that are not `down` meet this level, in both the old and the new replica set.
-    #[allow(dead_code, reason = "only the server needs it")]
     pub(crate) fn is_met_without(self, owners: &Owners, down: &BTreeSet<NodeId>) -> bool {
         let up = owners.positions(|owner| !down.contains(owner));
         [owners.old(), owners.new_set()]
@@ -168,17 +167,7 @@ impl Tally {
 
     /// Selects the fewest additional replicas that can meet a read at this level, starting at index `first` and
     /// wrapping around. On a joint ring, replicas in both sets come first: one response counts twice, and they need no
-    /// read repair for data still to be pulled. Silent replicas come last.
-    pub fn select_replicas(
-        &self,
-        level: Level,
-        first: usize,
-        silent: &BTreeSet<NodeId>,
-    ) -> Vec<NodeId> {
-        self.select_nearest(level, first, silent, |_| 0)
-    }
-
-    /// Like [`Tally::select_replicas`], but of otherwise equal replicas it prefers the nearer.
+    /// read repair for data still to be pulled. Silent replicas come last. Of otherwise equal ones it prefers the nearer.
     pub(crate) fn select_nearest(
         &self,
         level: Level,
@@ -257,7 +246,10 @@ mod tests {
         for node in 1..=4 {
             assert!(tally.count(NodeId(node)));
         }
-        assert_eq!(tally.select_replicas(Level::All, 1, &BTreeSet::new()), Vec::<NodeId>::new());
+        assert_eq!(
+            tally.select_nearest(Level::All, 1, &BTreeSet::new(), |_| 0),
+            Vec::<NodeId>::new()
+        );
     }
 
     #[test]
@@ -295,29 +287,35 @@ mod tests {
         assert!(!tally.meets_for_read(Level::One));
         tally.count(NodeId(3));
         assert!(tally.meets_for_read(Level::One));
-        assert_eq!(Tally::new(joint()).select_replicas(Level::One, 3, &BTreeSet::new()).len(), 1);
+        assert_eq!(
+            Tally::new(joint()).select_nearest(Level::One, 3, &BTreeSet::new(), |_| 0).len(),
+            1
+        );
     }
 
     #[test]
     fn selection_picks_fewest_replicas_that_meet_level() {
         let mut tally = Tally::new(joint());
         tally.count(NodeId(1));
-        for node in tally.select_replicas(Level::Quorum, 0, &BTreeSet::new()) {
+        for node in tally.select_nearest(Level::Quorum, 0, &BTreeSet::new(), |_| 0) {
             tally.count(node);
         }
         assert!(tally.meets(Level::Quorum));
-        assert_eq!(Tally::new(joint()).select_replicas(Level::All, 1, &BTreeSet::new()).len(), 4);
+        assert_eq!(
+            Tally::new(joint()).select_nearest(Level::All, 1, &BTreeSet::new(), |_| 0).len(),
+            4
+        );
         for first in 0..4 {
             let mut tally = Tally::new(joint());
             tally.count(NodeId(1));
             assert_eq!(
-                tally.select_replicas(Level::Quorum, first, &BTreeSet::new()),
+                tally.select_nearest(Level::Quorum, first, &BTreeSet::new(), |_| 0),
                 [NodeId(2)],
                 "n2 counts in both sets"
             );
             let mut tally = Tally::new(joint());
             tally.count(NodeId(4));
-            let mut selected = tally.select_replicas(Level::Quorum, first, &BTreeSet::new());
+            let mut selected = tally.select_nearest(Level::Quorum, first, &BTreeSet::new(), |_| 0);
             selected.sort_unstable();
             assert_eq!(selected, [NodeId(1), NodeId(2)], "replicas in both sets are preferred");
         }
@@ -329,13 +327,13 @@ mod tests {
         for first in 0..4 {
             let mut tally = Tally::new(joint());
             tally.count(NodeId(1));
-            let mut selected = tally.select_replicas(Level::Quorum, first, &silent);
+            let mut selected = tally.select_nearest(Level::Quorum, first, &silent, |_| 0);
             selected.sort_unstable();
             assert_eq!(selected, [NodeId(3), NodeId(4)], "one of each set");
-            assert_eq!(tally.select_replicas(Level::All, first, &silent).len(), 3);
+            assert_eq!(tally.select_nearest(Level::All, first, &silent, |_| 0).len(), 3);
             let all = [2, 3, 4].map(NodeId).into();
             assert_eq!(
-                tally.select_replicas(Level::Quorum, first, &all),
+                tally.select_nearest(Level::Quorum, first, &all, |_| 0),
                 [NodeId(2)],
                 "n2 counts in both sets"
             );

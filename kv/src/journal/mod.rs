@@ -2,14 +2,14 @@
 
 mod compaction;
 pub mod contract;
-pub mod corruption;
+pub(crate) mod corruption;
 #[cfg(feature = "server")]
 pub mod directory;
 pub mod disk;
 mod error;
 pub mod format;
 pub mod log;
-pub mod mark;
+mod mark;
 mod metadata;
 pub mod scan;
 mod segments;

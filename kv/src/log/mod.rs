@@ -21,8 +21,8 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-pub use self::writer::{DroppedLines, NonBlockingWriter};
-pub(crate) use self::{escape::Escaped, format::LogFormat};
+pub use self::writer::DroppedLines;
+pub(crate) use self::{escape::Escaped, format::LogFormat, writer::NonBlockingWriter};
 use self::{filter::Filter, rate_limit::RateLimiter};
 
 /// Maximum time that an exiting process waits for queued lines to be written.
@@ -48,12 +48,7 @@ impl NonBlockingWriter {
 /// # Errors
 ///
 /// `ORRERY_LOG` is malformed, or the writer thread cannot be spawned.
-pub fn start() -> Result<NonBlockingWriter> {
-    start_as(LogFormat::Text)
-}
-
-/// Like [`start`], in a given format.
-pub(crate) fn start_as(log_format: LogFormat) -> Result<NonBlockingWriter> {
+pub(crate) fn start(log_format: LogFormat) -> Result<NonBlockingWriter> {
     let is_json = *format::FORMAT.get_or_init(|| log_format) == LogFormat::Json;
     let Filter { filter, ignored } = Filter::from_env()?;
     let limiter = RateLimiter::default();
@@ -83,7 +78,7 @@ fn allows_color() -> bool {
 }
 
 /// Queues a line for standard error. Never blocks.
-pub fn print_stderr(line: &str) {
+pub(crate) fn print_stderr(line: &str) {
     let lines =
         STANDARD_ERROR.get_or_init(|| NonBlockingWriter::spawn("errors", io::stderr(), || {}).ok());
     if let Some(lines) = lines {
@@ -92,7 +87,7 @@ pub fn print_stderr(line: &str) {
 }
 
 /// Waits up to a second for queued lines to reach standard error, so that a blocked reader cannot prevent an exit.
-pub fn flush() {
+pub(crate) fn flush() {
     if let Some(Some(lines)) = STANDARD_ERROR.get() {
         lines.flush(FLUSH_TIMEOUT);
     }

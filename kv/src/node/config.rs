@@ -122,7 +122,6 @@ impl NodeConfig {
     }
 
     /// Returns the configuration of the node's register machine.
-    #[doc(hidden)]
     pub fn registers(&self, node: NodeId, incarnation: Incarnation) -> RegisterConfig {
         // A request times out within twice `request_timeout`, and its version may be off by the clock drift. The sum
         // bounds how long after its timestamp a plain write can be acknowledged.

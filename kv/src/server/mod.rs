@@ -6,7 +6,7 @@
 //! A process may go through several memberships. If it is evicted, or its peers know another process under its id, it
 //! rejoins as a new member on the same ports.
 
-pub mod admin;
+mod admin;
 mod cluster;
 pub mod config;
 mod host;
@@ -26,12 +26,9 @@ pub use self::platform::{
     Directory, FsyncedBatch, Written, fsynced, lose_power, set_journal, set_protocol_cap,
     set_spreads_tokens, synced_files, written,
 };
-#[allow(unused_imports, reason = "only the command line uses it")]
-pub(crate) use self::{config::settings::STILL_DROPPING_SLOTS, lifecycle::serve::check_files};
 pub use self::{
     config::{
         fatal::FatalError,
-        identity::secret_seed,
         options::Options,
         settings::{DEFAULT_REPLICATION, Durability, Ended, NOT_A_MEMBER_YET, Settings, Start},
         tls_options::{TlsMode, TlsOptions},
@@ -42,8 +39,13 @@ pub use self::{
         socketless::SocketlessNode,
     },
     shared::peers::duplicates::DuplicateMember,
+    storage::data_dir::member_dirs,
+};
+pub(crate) use self::{
+    config::{identity::secret_seed, settings::STILL_DROPPING_SLOTS},
+    lifecycle::serve::check_files,
     storage::{
-        data_dir::{count_journal_files, is_in_use, member_dirs},
+        data_dir::{count_journal_files, is_in_use},
         salvage::sole_replica_slots,
     },
 };

@@ -24,7 +24,7 @@ const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 /// Runs a node until it is stopped or leaves the cluster.
 pub fn run(args: &ServeArgs, layers: &Layers) -> Result<bool> {
     args.check_usage().unwrap_or_else(|error| exit_with_usage_error(error));
-    let lost_lines = log::start_as(args.log_format)?.dropped();
+    let lost_lines = log::start(args.log_format)?.dropped();
     log::abort_on_panic();
     for hint in layers.warnings.iter() {
         tracing::warn!(%hint, "unknown variable");

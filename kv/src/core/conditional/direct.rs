@@ -16,7 +16,6 @@ use crate::core::{
 pub(crate) struct DirectOutcome {
     pub(crate) reply: Reply,
     /// The record that the command has written, if any.
-    #[allow(dead_code, reason = "only the server reads it")]
     pub(crate) result: Option<Record>,
 }
 

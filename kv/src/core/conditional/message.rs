@@ -26,7 +26,9 @@ pub struct Ballot {
 /// A proposal of new contents. A proposer that keeps its ballot makes one after another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Round {
+    /// The proposer's ballot.
     pub ballot: Ballot,
+    /// The position among the proposals of that ballot.
     pub number: u64,
 }
 

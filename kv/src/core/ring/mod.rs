@@ -14,7 +14,7 @@ mod layout;
 mod member;
 mod owners;
 mod placement;
-pub mod plan;
+pub(crate) mod plan;
 mod progress;
 mod ranges;
 pub(crate) mod replacement;

@@ -41,19 +41,9 @@ impl PlanStep {
 }
 
 /// Returns each ring from an initial one of `from` members to one of `to`, growing by single joins. While R exceeds the
-/// number of members, every member owns every slot. The initial ring has round-robin tokens, as from [`Ring::form`].
-pub fn grow(
-    replication: usize,
-    from: usize,
-    to: usize,
-    size: u16,
-) -> Result<Vec<PlanStep>, RingError> {
-    grow_from(round_robin(from, replication, size)?, to)
-}
-
-/// Like [`grow`], from the ring that servers form: one with [spread tokens](Ring::with_spread_tokens).
-#[allow(dead_code, reason = "only the command line calls it")]
-pub(crate) fn grow_spread(
+/// number of members, every member owns every slot. The initial ring has [spread tokens](Ring::with_spread_tokens),
+/// as that of servers does.
+pub fn grow_spread(
     replication: usize,
     from: usize,
     to: usize,
@@ -250,7 +240,7 @@ mod tests {
     }
 
     fn check_joins(replication: usize, from: usize, to: usize) {
-        let steps = grow(replication, from, to, RING_SIZE).unwrap();
+        let steps = grow_from(round_robin(from, replication, RING_SIZE).unwrap(), to).unwrap();
         assert_eq!(steps.len(), to + 1 - from);
         for step in steps {
             let context = format!("R={replication} from {from} at {}", step.nodes);
@@ -278,7 +268,7 @@ mod tests {
     fn every_member_owns_every_slot_up_to_r_members() {
         let all = usize::from(RING_SIZE);
         for (replication, from, to) in [(1, 1, 1), (2, 1, 2), (100, 1, 12), (100, 99, 100)] {
-            for step in grow(replication, from, to, RING_SIZE).unwrap() {
+            for step in grow_from(round_robin(from, replication, RING_SIZE).unwrap(), to).unwrap() {
                 assert_eq!(step.shares, vec![all; step.nodes]);
                 assert!(step.moved.is_none_or(|moved| moved == all));
             }

@@ -87,7 +87,6 @@ impl Shard {
     }
 
     /// Like [`Shard::handle`], but a request may join a batch. The caller must call [`Shard::send_batches`] soon.
-    #[doc(hidden)]
     #[inline]
     pub fn handle_in_batch(&mut self, input: Input, env: &mut impl Env) {
         let Input::Request(id, slot, request) = input else { return self.handle(input, env) };
@@ -99,7 +98,6 @@ impl Shard {
     }
 
     /// Handles peers' tagged messages: batches, their acknowledgements, and the hybrid time.
-    #[doc(hidden)]
     pub fn handle_batches(&mut self, messages: &[(NodeId, Message)], env: &mut impl Env) {
         self.on_batches(messages, env);
 

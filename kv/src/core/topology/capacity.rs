@@ -1,8 +1,6 @@
 //! The topology's use of the capacity rule. Every ring that this member proposes passes it at the time of the
 //! proposal, regardless of the origin and age of the request.
 
-#![allow(dead_code, reason = "only the server reports memory and explains a refusal")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -120,7 +120,6 @@ impl Topology {
     }
 
     /// Proposes leaves or evictions together. Forced evictions are exempt from the capacity rule.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn request_removals(
         &mut self,
         changes: BTreeSet<Change>,

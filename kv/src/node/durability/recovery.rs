@@ -180,7 +180,6 @@ impl Recovered {
     }
 
     /// Builds the register machine on `ring`, and moves the recovered registers into it.
-    #[doc(hidden)]
     pub fn registers(&mut self, config: RegisterConfig, ring: Arc<Ring>) -> Registers {
         Registers::new(config, ring, std::mem::take(&mut self.registers))
     }

@@ -76,7 +76,6 @@ impl<P: Ports> Node<P> {
     }
 
     /// Adds a conditional command to a batch. It is not ordered with the batch's plain requests.
-    #[doc(hidden)]
     pub fn command(&self, batch: &mut Batch, id: RequestId, command: Command) {
         batch.registers.push(RegisterInput::Command(id, command));
     }
@@ -118,13 +117,11 @@ impl<P: Ports> Node<P> {
     }
 
     /// Returns the members that seem slow, which may include this one. Only a conditional command starts the measurements.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn slow_members(&self) -> Arc<BTreeSet<NodeId>> {
         self.registers.lock().machine.slow.clone()
     }
 
     /// Returns the approximate size of the results and the replies that the registers hold, in bytes.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn register_bytes(&self) -> usize {
         self.registers.lock().machine.content_bytes()
     }
@@ -206,7 +203,6 @@ impl<P: Ports> Node<P> {
     /// Runs the same operations on each key in order, up to the first key that needs a round or for which `on_outcome` returns false.
     /// The node must have no journal, because the outcomes do not pass the durability barrier. The caller must flush the outbox
     /// afterwards.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn run_direct_in_memory(
         &self,
         (era, keys): (Era, &[(Slot, &[u8])]),

@@ -3,8 +3,6 @@
 //! The *capacity rule* lets a change start only if every member that gains slots has the memory for them. An
 //! `Overflow` describes why a change does not fit.
 
-#![allow(dead_code, reason = "only the server calls the private ones")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -124,7 +124,6 @@ impl<P: Ports> Node<P> {
     }
 
     /// Frees expired values, and then as many bytes of hints as `excess` returns.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn reclaim_memory(&self, excess: impl Fn() -> usize) {
         let times = self.times();
         let mut outbox = Outbox::default();

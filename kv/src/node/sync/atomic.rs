@@ -1,8 +1,6 @@
 //! The atomic types that this crate may use. Clippy bans those of std, which loom would not see.
 
 #![allow(clippy::disallowed_types, reason = "this is the facade")]
-#![allow(dead_code, reason = "only the server uses some of them")]
-
 use super::locks::atomic as imp;
 
 pub(crate) use imp::Ordering;

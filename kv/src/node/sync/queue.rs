@@ -169,13 +169,11 @@ impl<T> Queue<T> {
     }
 
     /// Returns the limit on the total weight.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn max_weight(&self) -> usize {
         self.max_weight
     }
 
     /// Counts an item that the consumer has dropped, because its own backlog is full.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn count_dropped(&self) {
         self.inner.lock().dropped += 1;
     }

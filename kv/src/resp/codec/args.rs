@@ -56,7 +56,6 @@ impl<'a> Args<'a> {
     }
 
     /// Returns the number of arguments, including the command's name.
-    #[expect(clippy::len_without_is_empty, reason = "there is at least the name")]
     pub fn len(&self) -> usize {
         self.ranges.len()
     }

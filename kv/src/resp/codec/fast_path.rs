@@ -7,7 +7,6 @@ use std::ops::Range;
 pub const NAME: Range<usize> = 8..11;
 
 /// The same within an INCR.
-#[allow(dead_code, reason = "only the server uses it")]
 pub(crate) const INCREMENT_NAME: Range<usize> = 8..12;
 
 /// Maximum number of digits in the length of a valid argument.

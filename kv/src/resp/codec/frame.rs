@@ -168,7 +168,6 @@ impl Parser {
 
     /// Like [`Parser::plain`], for an INCR. Returns its key and its size.
     #[inline]
-    #[allow(dead_code, reason = "only the server uses it")]
     pub(crate) fn increment<'a>(&mut self, buffer: &'a [u8]) -> Option<(&'a [u8], usize)> {
         let is_skipping = matches!(self.state, State::Skipping { .. });
         let parsed = fast_path::parse_increment(buffer)

@@ -1,9 +1,9 @@
 //! RESP encoding: bytes to arguments, and replies to bytes.
 
-pub mod args;
-pub mod fast_path;
+pub(crate) mod args;
+pub(crate) mod fast_path;
 pub mod frame;
-pub mod http_guard;
+mod http_guard;
 pub mod inline;
 pub mod reply;
 pub mod reply_parser;

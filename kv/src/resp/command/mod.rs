@@ -3,15 +3,15 @@
 #[cfg(feature = "server")]
 pub(crate) mod access;
 pub mod client;
-pub mod cluster;
+pub(crate) mod cluster;
 mod hello;
 mod parse;
 pub(crate) mod reconfigure;
 pub mod scan;
-pub mod slowlog;
+pub(crate) mod slowlog;
 #[cfg(feature = "server")]
 pub(crate) mod statement;
-pub mod value_query;
+pub(crate) mod value_query;
 
 use std::ops::RangeInclusive;
 

@@ -1,7 +1,5 @@
 //! The arguments of `RING REBALANCE`, `RING LIMITS` and `RING LEAVE-ZONE`.
 
-#![allow(dead_code, reason = "only the server uses it")]
-
 use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 
 use crate::{

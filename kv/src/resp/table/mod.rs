@@ -7,7 +7,7 @@ pub(super) mod commands;
 pub(super) mod common;
 mod conditional;
 mod definition;
-pub mod introspection;
+pub(crate) mod introspection;
 pub mod spec;
 pub(super) mod subcommands;
 pub mod unsupported;

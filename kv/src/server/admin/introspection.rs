@@ -46,14 +46,7 @@ pub fn help(out: &mut Vec<u8>, entry: &CommandSpec) {
 
 /// Encodes the reply to `CONFIG GET`. It covers the Redis parameters that clients and benchmarks request, with the
 /// values that describe this node.
-pub fn config(out: &mut Vec<u8>, dialect: Dialect, patterns: &[&[u8]], settings: &Settings) {
-    let no_memory_limit = 0;
-    let zone = None;
-    config_with(out, dialect, patterns, settings, no_memory_limit, zone);
-}
-
-/// Like [`config`], for a node with a memory limit and a zone.
-pub(crate) fn config_with(
+pub fn config(
     out: &mut Vec<u8>,
     dialect: Dialect,
     patterns: &[&[u8]],
@@ -99,12 +92,9 @@ pub(crate) fn config_with(
 
 /// Encodes the reply to `HELLO`. It reports Redis and [`REDIS_VERSION`], because clients infer the available features
 /// from them. INFO reports Orrery's own version.
-pub fn hello(out: &mut Vec<u8>, dialect: Dialect, connection: u64, mode: &str) {
-    hello_with(out, dialect, connection, mode, None);
-}
-
-/// Like [`hello`], for a node that may have a zone. As in Valkey, the field is omitted without one.
-pub(crate) fn hello_with(
+///
+/// As in Valkey, the field for the zone is omitted if the node has none.
+pub fn hello(
     out: &mut Vec<u8>,
     dialect: Dialect,
     connection: u64,

@@ -7,5 +7,3 @@ pub(super) mod introspection;
 pub(super) mod readiness;
 pub(super) mod ring;
 pub(super) mod vitals;
-
-pub use self::introspection::*;

@@ -57,7 +57,6 @@ impl SocketlessNode {
     /// # Errors
     ///
     /// The limits in `config` or the number of slots are invalid.
-    #[doc(hidden)]
     pub fn start_with_clock(
         config: NodeConfig,
         slots: u16,

@@ -3,4 +3,4 @@
 pub(super) mod accept;
 pub(super) mod dial;
 pub(super) mod framing;
-pub mod peer_auth;
+pub(super) mod peer_auth;

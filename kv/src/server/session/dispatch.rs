@@ -278,7 +278,7 @@ impl Session {
 
         let process = self.process.clone();
         self.reply_with(|out, dialect| {
-            introspection::config_with(
+            introspection::config(
                 out,
                 dialect,
                 patterns,
@@ -364,7 +364,7 @@ impl Session {
         let mode = self.process.settings.mode();
         let zone = self.process.availability_zone();
         self.reply_with(|out, dialect| {
-            introspection::hello_with(out, dialect, number, mode, zone.as_ref())
+            introspection::hello(out, dialect, number, mode, zone.as_ref())
         });
     }
 

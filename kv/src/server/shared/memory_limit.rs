@@ -64,7 +64,6 @@ pub(crate) fn bytes_without_hints(node: &Node<impl Ports>) -> u64 {
 }
 
 /// Returns an upper bound on the size of one of a node's records, in bytes.
-#[allow(dead_code, reason = "only the server calls it, and loom builds none")]
 pub(crate) fn largest_record(node: &Node<impl Ports>) -> usize {
     (0..node.shards()).map(|index| node.inspect(index, Shard::largest_record)).max().unwrap_or(0)
 }

@@ -50,7 +50,6 @@ pub struct Vitals {
 
 impl Vitals {
     /// Returns the figures that the capacity rule needs, unless the node has not measured any yet.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub(crate) fn memory(&self) -> Option<MemoryReport> {
         if self.epoch == 0 {
             return None;
@@ -80,7 +79,6 @@ pub struct Profile {
 }
 
 impl Profile {
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub(crate) fn placement_options(&self) -> PlacementOptions {
         PlacementOptions {
             zone: self.zone.clone(),
@@ -90,7 +88,6 @@ impl Profile {
     }
 
     /// Returns the configured placement, with `current` for the options that are not set.
-    #[allow(dead_code, reason = "only the server calls it, and loom builds none")]
     pub fn placement_or(&self, current: &Placement) -> Placement {
         let zone = self.zone.as_ref().or(current.zone.as_ref());
         Placement::new(zone.cloned(), self.weight.unwrap_or(current.weight))

@@ -110,7 +110,6 @@ pub struct ProcessState {
     pub slowlog: SlowLog,
     pub(super) started: Instant,
     /// The wall clock at the start.
-    #[allow(dead_code, reason = "only the HTTP endpoint reads it, and the simulation builds none")]
     pub started_at: SystemTime,
     /// The node's wall clock, if it is not the system's.
     pub(super) clock: Option<ports::WallClock>,

@@ -7,8 +7,6 @@
 //! over from one that is fuller, it may become as full as that one, up to its limit. Otherwise a nearly full cluster
 //! could neither grow nor replace a member.
 
-#![allow(dead_code, reason = "only the server reports memory and explains a refusal")]
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -31,7 +31,6 @@ impl Ring {
 
     /// Returns the placement that a joiner's options mean in this ring. What they leave open comes from its
     /// predecessor.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn placement_from(&self, joiner: &Joiner, options: &PlacementOptions) -> Placement {
         let PlacementOptions { zone, interim_zone, weight } = options;
         let inherited = self.predecessor_of(joiner).map(|id| self.new_placement_of(id));

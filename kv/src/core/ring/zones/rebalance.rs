@@ -93,7 +93,6 @@ impl Ring {
 
     /// Returns whether this ring is a rebalance, or one may lie between `earlier` and it. A cancelled rebalance leaves
     /// nothing but two epochs and the feature of sections, so this counts the epochs that other changes must have taken.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn may_have_rebalanced_since(&self, earlier: &Ring) -> bool {
         let has_admitted = self.value.next_id != earlier.value.next_id;
         let other_epochs = if has_admitted && !self.is_joint() {
@@ -237,7 +236,6 @@ impl Ring {
     }
 
     /// Returns a hash of all that determines the old replica sets. Only a change that completes alters it.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn layout_hash(&self) -> u64 {
         let mut hasher = Xxh3::new();
         for Seat { id, placement, tokens } in self.value.seats(Side::Old) {

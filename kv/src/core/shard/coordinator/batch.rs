@@ -191,7 +191,6 @@ impl Shard {
     }
 
     /// Sends the unsent batches.
-    #[doc(hidden)]
     #[inline]
     pub fn send_batches(&mut self, env: &mut impl Env) {
         for batch in std::mem::take(&mut self.batches.closed) {

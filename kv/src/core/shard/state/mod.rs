@@ -358,14 +358,12 @@ impl Shard {
     }
 
     /// Returns the size of a key's value in bytes, or zero if this shard has none.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn value_bytes(&self, key: &[u8]) -> usize {
         let record = self.store.find(self.ring.slot_of(key), key);
         record.and_then(|record| record.value).map_or(0, |value| value.len())
     }
 
     /// Returns whether enough replicas of a key are responsive for a write at this level.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn can_meet(&self, key: &Key, level: Level) -> bool {
         let owners = self.ring.owners(self.ring.slot_of(key.as_bytes()));
         level.is_met_without(owners, &self.silent)

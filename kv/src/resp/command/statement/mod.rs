@@ -95,7 +95,6 @@ impl KeyOperation {
     }
 
     /// Applies the operation to a value. Returns whether it fails because its result is too long.
-    #[allow(dead_code, reason = "only the server calls it")]
     pub(crate) fn exceeds(&self, value: &mut Option<Value>, limits: &Limits) -> bool {
         self.operation.apply(value, limits) == Err(OperationError::TooLong)
     }

@@ -14,10 +14,6 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Instant};
 use tracing::{info, warn};
 
 use self::reconfigure::ReconfigureError;
-#[allow(
-    unused_imports,
-    reason = "only the HTTP endpoint uses them, and the simulation builds none"
-)]
 pub(in crate::server) use self::report::{blocker, describe};
 use crate::{
     core::{

@@ -36,7 +36,6 @@ impl Options {
     ///
     /// Both `shared` and the process's own directory hold a member at its address. Or the process would form a new cluster
     /// beside the directory of a stopped member, which may be its own under an earlier address.
-    #[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
     pub(crate) fn pick_data_dir(&mut self, shared: &Path, settings: &Settings) -> Result<PathBuf> {
         let peer = settings.advertise_peer.as_str();
         let own = own_dir(shared, peer);

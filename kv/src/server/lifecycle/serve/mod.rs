@@ -149,7 +149,6 @@ async fn wait_until_unshared(listener: &Arc<TcpListener>) {
 }
 
 /// Checks the files that `options` name, as a start would.
-#[allow(dead_code, reason = "only the command line calls it, and the simulation builds none")]
 pub(crate) fn check_files(settings: &Settings, options: &Options) -> Result<()> {
     Security::load(options, settings).map(drop)
 }

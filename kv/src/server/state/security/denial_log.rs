@@ -59,7 +59,6 @@ struct Denials {
 
 impl DenialLog {
     /// Records a denial at the top level.
-    #[allow(dead_code, reason = "the simulation builds no HTTP endpoint")]
     pub fn record(&self, reason: Reason, object: String, user: String, client: String) {
         self.record_from(Origin::TopLevel, reason, object, user, client);
     }
