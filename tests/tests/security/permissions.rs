@@ -6,11 +6,7 @@ use std::{
     process::Command,
 };
 
-use kv::resp::table::{
-    COMMANDS,
-    spec::CommandSpec,
-    verb::{CommandId, Verb},
-};
+use kv::resp::table::{COMMANDS, spec::CommandSpec, verb::Verb};
 use rustix::process::Signal;
 use tests::{
     cluster::{Cluster, consecutive_ports, local},
@@ -74,7 +70,7 @@ fn expected(spec: &CommandSpec, user: Option<&str>, key: &str) -> String {
         _ if ["auth", "hello", "quit", "reset"].contains(&spec.name) => "allowed".into(),
         None => NOAUTH.into(),
         Some("reader") if !is_in("@read") || is_in("@admin") => no_command,
-        Some("app") if is_in("@admin") || spec.verb == Verb::Basic(CommandId::Flush) => no_command,
+        Some("app") if is_in("@admin") || spec.verb == Verb::Flush => no_command,
         Some("app") if spec.keys.is_some() && !key.starts_with("app:") => NO_KEY.into(),
         Some(_) => "allowed".into(),
     }
@@ -101,7 +97,7 @@ fn every_command_is_checked_for_every_user_as_in_redis() {
                 checked += 1;
                 let theirs = redis.as_ref().and_then(|(_, at)| verdict(*at, user, &encode(&line)));
                 // In Redis, FLUSHALL is not in @admin.
-                let differs = spec.verb == Verb::Basic(CommandId::Flush) && user == Some("app");
+                let differs = spec.verb == Verb::Flush && user == Some("app");
                 if let Some(theirs) = theirs.filter(|_| !differs) {
                     assert_eq!(ours, theirs, "{user:?} {line}");
                     compared += 1;

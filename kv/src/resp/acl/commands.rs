@@ -8,7 +8,6 @@ use crate::resp::{
     table::{
         spec::CommandSpec,
         unsupported,
-        verb::CommandId,
         verb::{AccessVerb, AdminVerb, Verb},
     },
 };
@@ -49,13 +48,15 @@ const UNSUPPORTED_SUBCOMMANDS: [(&str, &str); 9] = [
 /// Returns whether only `+@admin`, `+@all` or a rule with its name grants a command. In Redis, `+@write` would grant
 /// FLUSHALL, and `+@connection` CLIENT KILL.
 fn needs_admin(command: &CommandSpec) -> bool {
-    use CommandId::{
-        Flush, RecordsList, RecordsRestore, RingCancel, RingEvict, RingJoin, RingLeave,
-    };
     matches!(
         command.verb,
-        Verb::Basic(Flush | RecordsList | RecordsRestore)
-            | Verb::Basic(RingCancel | RingEvict | RingJoin | RingLeave)
+        Verb::Flush
+            | Verb::RecordsList
+            | Verb::RecordsRestore
+            | Verb::RingCancel
+            | Verb::RingEvict
+            | Verb::RingJoin
+            | Verb::RingLeave
             | Verb::Access(AccessVerb::ClientKill)
             | Verb::Admin(
                 AdminVerb::RingUpgrade

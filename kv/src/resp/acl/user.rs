@@ -13,7 +13,7 @@ use super::{
 use crate::resp::{
     codec::args::Args,
     command::script_keys,
-    table::{spec::CommandSpec, verb::CommandId, verb::Verb},
+    table::{spec::CommandSpec, verb::Verb},
 };
 
 /// Maximum length of a password, in bytes. AUTH must fit in what an unauthenticated connection may send.
@@ -169,7 +169,6 @@ impl User {
     }
 
     /// Returns whether the user may run a command without keys, given its full name.
-    #[allow(dead_code, reason = "only the HTTP endpoint calls it, and the simulation builds none")]
     pub(crate) fn may_run(&self, name: &'static str) -> bool {
         self.commands.contains(name)
     }
@@ -184,9 +183,9 @@ impl User {
             return Err(Denial::Command(command.name));
         }
         let on_all_keys = match command.verb {
-            Verb::Basic(CommandId::Flush) => Some(KeyAccess::BOTH),
-            Verb::Basic(CommandId::RecordsList) => Some(KeyAccess::READ),
-            Verb::Basic(CommandId::RecordsRestore) => Some(KeyAccess::WRITE),
+            Verb::Flush => Some(KeyAccess::BOTH),
+            Verb::RecordsList => Some(KeyAccess::READ),
+            Verb::RecordsRestore => Some(KeyAccess::WRITE),
             _ => None,
         };
         if on_all_keys.is_some_and(|access| !self.may_access_all(access)) {
@@ -199,12 +198,11 @@ impl User {
         let Some(keys) = command.keys else { return Ok(()) };
         let reveals_value =
             |word: &[u8]| word.eq_ignore_ascii_case(b"GET") || word.eq_ignore_ascii_case(b"IFEQ");
-        let access =
-            if command.verb == Verb::Basic(CommandId::Set) && args.from(3).any(reveals_value) {
-                KeyAccess::BOTH
-            } else {
-                KeyAccess::of(keys.access)
-            };
+        let access = if command.verb == Verb::Set && args.from(3).any(reveals_value) {
+            KeyAccess::BOTH
+        } else {
+            KeyAccess::of(keys.access)
+        };
         self.check_keys(keys.indices(args.len()).map(|index| args.get(index)), access)
     }
 

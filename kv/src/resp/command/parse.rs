@@ -21,8 +21,7 @@ use crate::{
             introspection::filtered_names,
             spec::CommandSpec,
             unsupported,
-            verb::{AccessVerb, Verb},
-            verb::{ClientSubcommand, CommandId},
+            verb::{AccessVerb, ClientSubcommand, Verb},
         },
         ttl::Expiry,
     },
@@ -66,106 +65,103 @@ impl<'a> Command<'a> {
         if !entry.takes_count(args.len()) {
             return Err(CommandError::Arity(entry.name));
         }
-        let id = match entry.verb {
-            Verb::Basic(id) => id,
-            Verb::Unlink => CommandId::Del,
+        let key = |at: usize| Key::new(args.get(at), limits);
+        Ok(match entry.verb {
+            Verb::Get => Command::Get(key(1)?),
+            Verb::Set => return set(args, limits),
+            Verb::SetFor(unit) => {
+                let expiry = Expiry::after(unit, args.get(2), entry.name)?;
+                Command::Set(key(1)?, Value::new(args.get(3), limits)?, Some(expiry))
+            }
+            Verb::Left(unit) => Command::Left(key(1)?, unit),
+            Verb::Ends(unit) => Command::Look(key(1)?, ValueQuery::Ends(unit)),
+            Verb::Del | Verb::Unlink => Command::Del(keys(args, limits)?),
+            Verb::Exists => Command::Exists(keys(args, limits)?),
+            Verb::Mget => Command::Mget(keys(args, limits)?),
+            Verb::Mset => return mset(args, limits),
+            Verb::Strlen => Command::Look(key(1)?, ValueQuery::Length),
+            Verb::Type => Command::Look(key(1)?, ValueQuery::Type),
+            Verb::GetRange => {
+                let part = ValueQuery::Part(integer(args.get(2))?, integer(args.get(3))?);
+                Command::Look(key(1)?, part)
+            }
+            Verb::ObjectEncoding => Command::Look(key(2)?, ValueQuery::Encoding),
+            Verb::MemoryUsage => return usage(args, limits),
+            Verb::Wait => return wait(args),
+            Verb::Time => Command::Time,
+            Verb::SlowAbout(word) => Command::Slow(SlowCommand::parse(word, args)?),
+            Verb::ClusterAbout(word) => {
+                Command::Cluster(ClusterCommand::parse(word, args, limits)?)
+            }
+            Verb::Ping if args.len() > 2 => return Err(CommandError::Arity(entry.name)),
+            Verb::Ping => Command::Ping(args.from(1).next()),
+            Verb::Echo => Command::Echo(args.get(1)),
+            Verb::Command => Command::Commands(CommandQuery::All),
+            Verb::CommandCount => Command::Commands(CommandQuery::Count),
+            Verb::CommandList => command_list(args)?,
+            Verb::CommandInfo | Verb::CommandDocs if args.len() > MAX_COMMAND_NAMES => {
+                return Err(CommandError::Arity(entry.name));
+            }
+            Verb::CommandInfo => Command::Commands(CommandQuery::Info(
+                args.from(2).map(CommandSpec::named).collect(),
+            )),
+            Verb::CommandDocs => {
+                let named = args.from(2).filter_map(CommandSpec::named).collect();
+                Command::Commands(CommandQuery::Docs((args.len() > 2).then_some(named)))
+            }
+            Verb::CommandGetkeys => Command::Commands(CommandQuery::Keys(keys_of(args)?)),
+            Verb::Info => Command::Info(args.from(1).collect()),
+            Verb::ClientAbout(word) => Command::Client(ClientCommand::parse(word, args)?),
+            Verb::OnOrOff => return on_or_off(args.get(2)),
+            Verb::Accepted => Command::Accepted,
+            Verb::Select if args.get(1) == b"0" => Command::Accepted,
+            Verb::Select => {
+                integer(args.get(1))?;
+                return Err(CommandError::Database);
+            }
+            Verb::ConfigGet => Command::ConfigGet(args.from(2).collect()),
+            Verb::Dbsize => Command::Dbsize,
+            Verb::Flush => return flush(args),
+            Verb::Keys => Command::Keys(args.get(1)),
+            Verb::RandomKey => Command::RandomKey,
+            Verb::Scan => Command::Scan(Scan::parse(args)?),
+            Verb::Quit => Command::Quit,
+            Verb::Reset => Command::Reset,
+            Verb::Multi => Command::Transaction(Transaction::Multi),
+            Verb::Exec => Command::Transaction(Transaction::Exec),
+            Verb::Discard => Command::Transaction(Transaction::Discard),
+            Verb::Watch => Command::Transaction(Transaction::Watch),
+            Verb::Unwatch => Command::Transaction(Transaction::Unwatch),
+            Verb::Consistency => return consistency(args),
+            Verb::Ring => Command::Ring(RingCommand::Show),
+            Verb::RingCancel => Command::Ring(RingCommand::Cancel),
+            Verb::RingEvict => Command::Ring(evict(args)?),
+            Verb::RingJoin => Command::Ring(RingCommand::Join(address(args.get(2))?)),
+            Verb::RingLeave => Command::Ring(RingCommand::Leave(node(args.get(2))?)),
+            Verb::RecordsList => return records_list(args, limits),
+            Verb::RecordsRestore => return records_restore(args, limits),
+            // These require a subcommand.
+            Verb::Client
+            | Verb::Config
+            | Verb::Records
+            | Verb::Cluster
+            | Verb::Object
+            | Verb::Memory
+            | Verb::Slowlog
+            | Verb::Latency => {
+                return Err(CommandError::Arity(entry.name));
+            }
             // A server gives the others to their own parsers.
-            Verb::Access(AccessVerb::Hello) => CommandId::Hello,
-            Verb::Access(AccessVerb::ClientKill) => CommandId::ClientAbout(ClientSubcommand::Kill),
+            Verb::Access(AccessVerb::Hello) => return hello(args),
+            Verb::Access(AccessVerb::ClientKill) => {
+                Command::Client(ClientCommand::parse(ClientSubcommand::Kill, args)?)
+            }
             Verb::Access(_) | Verb::AclContainer => return Err(CommandError::NoUsers),
             Verb::Update(_) | Verb::Script(_) | Verb::ScriptContainer | Verb::Admin(_) => {
                 return Err(CommandError::Refused(
                     excerpt(name),
                     "this parser cannot represent it",
                 ));
-            }
-        };
-        let key = |at: usize| Key::new(args.get(at), limits);
-        Ok(match id {
-            CommandId::Get => Command::Get(key(1)?),
-            CommandId::Set => return set(args, limits),
-            CommandId::SetFor(unit) => {
-                let expiry = Expiry::after(unit, args.get(2), entry.name)?;
-                Command::Set(key(1)?, Value::new(args.get(3), limits)?, Some(expiry))
-            }
-            CommandId::Left(unit) => Command::Left(key(1)?, unit),
-            CommandId::Ends(unit) => Command::Look(key(1)?, ValueQuery::Ends(unit)),
-            CommandId::Del => Command::Del(keys(args, limits)?),
-            CommandId::Exists => Command::Exists(keys(args, limits)?),
-            CommandId::Mget => Command::Mget(keys(args, limits)?),
-            CommandId::Mset => return mset(args, limits),
-            CommandId::Strlen => Command::Look(key(1)?, ValueQuery::Length),
-            CommandId::Type => Command::Look(key(1)?, ValueQuery::Type),
-            CommandId::GetRange => {
-                let part = ValueQuery::Part(integer(args.get(2))?, integer(args.get(3))?);
-                Command::Look(key(1)?, part)
-            }
-            CommandId::ObjectEncoding => Command::Look(key(2)?, ValueQuery::Encoding),
-            CommandId::MemoryUsage => return usage(args, limits),
-            CommandId::Wait => return wait(args),
-            CommandId::Time => Command::Time,
-            CommandId::SlowAbout(word) => Command::Slow(SlowCommand::parse(word, args)?),
-            CommandId::ClusterAbout(word) => {
-                Command::Cluster(ClusterCommand::parse(word, args, limits)?)
-            }
-            CommandId::Ping if args.len() > 2 => return Err(CommandError::Arity(entry.name)),
-            CommandId::Ping => Command::Ping(args.from(1).next()),
-            CommandId::Echo => Command::Echo(args.get(1)),
-            CommandId::Hello => return hello(args),
-            CommandId::Command => Command::Commands(CommandQuery::All),
-            CommandId::CommandCount => Command::Commands(CommandQuery::Count),
-            CommandId::CommandList => command_list(args)?,
-            CommandId::CommandInfo | CommandId::CommandDocs if args.len() > MAX_COMMAND_NAMES => {
-                return Err(CommandError::Arity(entry.name));
-            }
-            CommandId::CommandInfo => Command::Commands(CommandQuery::Info(
-                args.from(2).map(CommandSpec::named).collect(),
-            )),
-            CommandId::CommandDocs => {
-                let named = args.from(2).filter_map(CommandSpec::named).collect();
-                Command::Commands(CommandQuery::Docs((args.len() > 2).then_some(named)))
-            }
-            CommandId::CommandGetkeys => Command::Commands(CommandQuery::Keys(keys_of(args)?)),
-            CommandId::Info => Command::Info(args.from(1).collect()),
-            CommandId::ClientAbout(word) => Command::Client(ClientCommand::parse(word, args)?),
-            CommandId::OnOrOff => return on_or_off(args.get(2)),
-            CommandId::Accepted => Command::Accepted,
-            CommandId::Select if args.get(1) == b"0" => Command::Accepted,
-            CommandId::Select => {
-                integer(args.get(1))?;
-                return Err(CommandError::Database);
-            }
-            CommandId::ConfigGet => Command::ConfigGet(args.from(2).collect()),
-            CommandId::Dbsize => Command::Dbsize,
-            CommandId::Flush => return flush(args),
-            CommandId::Keys => Command::Keys(args.get(1)),
-            CommandId::RandomKey => Command::RandomKey,
-            CommandId::Scan => Command::Scan(Scan::parse(args)?),
-            CommandId::Quit => Command::Quit,
-            CommandId::Reset => Command::Reset,
-            CommandId::Multi => Command::Transaction(Transaction::Multi),
-            CommandId::Exec => Command::Transaction(Transaction::Exec),
-            CommandId::Discard => Command::Transaction(Transaction::Discard),
-            CommandId::Watch => Command::Transaction(Transaction::Watch),
-            CommandId::Unwatch => Command::Transaction(Transaction::Unwatch),
-            CommandId::Consistency => return consistency(args),
-            CommandId::Ring => Command::Ring(RingCommand::Show),
-            CommandId::RingCancel => Command::Ring(RingCommand::Cancel),
-            CommandId::RingEvict => Command::Ring(evict(args)?),
-            CommandId::RingJoin => Command::Ring(RingCommand::Join(address(args.get(2))?)),
-            CommandId::RingLeave => Command::Ring(RingCommand::Leave(node(args.get(2))?)),
-            CommandId::RecordsList => return records_list(args, limits),
-            CommandId::RecordsRestore => return records_restore(args, limits),
-            // These require a subcommand.
-            CommandId::Client
-            | CommandId::Config
-            | CommandId::Records
-            | CommandId::Cluster
-            | CommandId::Object
-            | CommandId::Memory
-            | CommandId::Slowlog
-            | CommandId::Latency => {
-                return Err(CommandError::Arity(entry.name));
             }
         })
     }

@@ -2,7 +2,7 @@
 
 use super::{
     spec::{Argument, CommandSpec, Keys, Strings},
-    verb::{CommandId, Verb},
+    verb::Verb,
 };
 
 impl CommandSpec {
@@ -28,15 +28,6 @@ impl CommandSpec {
             complexity: "O(1)",
             arguments: &[],
         }
-    }
-
-    pub(super) const fn basic(
-        id: CommandId,
-        name: &'static str,
-        arity: i8,
-        summary: &'static str,
-    ) -> Self {
-        Self::new(Verb::Basic(id), name, arity, summary)
     }
 
     /// Sets the version and the group that Redis reports for the command of this name.

@@ -8,7 +8,7 @@ use super::{
     spec::CommandSpec,
     spec::{Argument, Strings},
     verb::{AccessVerb, AdminVerb, Verb},
-    verb::{ClientSubcommand, ClusterSubcommand, CommandId, SlowSubcommand},
+    verb::{ClientSubcommand, ClusterSubcommand, SlowSubcommand},
 };
 
 pub(crate) const LEVELS: &[Argument] = &[
@@ -26,11 +26,11 @@ const COMMAND_FILTERS: &[Argument] = &[
 ];
 
 pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::basic(CommandId::CommandCount, "command|count", 2, "Get total number of commands")
+    CommandSpec::new(Verb::CommandCount, "command|count", 2, "Get total number of commands")
         .redis("2.8.13", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[]),
-    CommandSpec::basic(
-        CommandId::CommandDocs,
+    CommandSpec::new(
+        Verb::CommandDocs,
         "command|docs",
         -2,
         "Get array of specific command documentation",
@@ -39,8 +39,8 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandSpec::basic(
-        CommandId::CommandGetkeys,
+    CommandSpec::new(
+        Verb::CommandGetkeys,
         "command|getkeys",
         -4,
         "Extract keys given a full command",
@@ -48,8 +48,8 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .redis("2.8.13", "server")
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, &[])
     .with_complexity("O(N) where N is the number of arguments to the command"),
-    CommandSpec::basic(
-        CommandId::CommandInfo,
+    CommandSpec::new(
+        Verb::CommandInfo,
         "command|info",
         -2,
         "Get array of specific command details",
@@ -58,7 +58,7 @@ pub(crate) const COMMAND_SUBCOMMANDS: &[CommandSpec] = &[
     .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
     .with_complexity("O(N) where N is the number of commands to look up")
     .with_args(NAMES),
-    CommandSpec::basic(CommandId::CommandList, "command|list", -2, "Get an array of command names")
+    CommandSpec::new(Verb::CommandList, "command|list", -2, "Get an array of command names")
         .redis("7.0.0", "server")
         .with_flags(LOADING_FLAGS, SLOW_CONNECTION, UNORDERED)
         .with_complexity("O(N) where N is the total number of commands")
@@ -100,11 +100,11 @@ pub(crate) const CLIENT_SUBCOMMANDS: &[CommandSpec] = &[
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, NONDETERMINISTIC)
         .with_complexity("O(N) where N is the number of client connections")
         .with_args(&[CLIENT_TYPE, Argument::new("client-id", "integer").after("ID").optional().multiple()]),
-    CommandSpec::basic(CommandId::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
+    CommandSpec::new(Verb::OnOrOff, "client|no-evict", 3, "No effect; accepted for compatibility")
         .redis("7.0.0", "connection")
         .with_flags(CLIENT_ADMIN_FLAGS, ADMIN_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
-    CommandSpec::basic(CommandId::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
+    CommandSpec::new(Verb::OnOrOff, "client|no-touch", 3, "No effect; accepted for compatibility")
         .redis("7.2.0", "connection")
         .with_flags(CLIENT_FLAGS, SLOW_CONNECTION, &[])
         .with_args(&[Argument::of("enabled", "oneof", &[ON, OFF])]),
@@ -137,7 +137,7 @@ const fn client_spec(
     arity: i8,
     summary: &'static str,
 ) -> CommandSpec {
-    CommandSpec::basic(CommandId::ClientAbout(word), name, arity, summary).with_flags(
+    CommandSpec::new(Verb::ClientAbout(word), name, arity, summary).with_flags(
         CLIENT_FLAGS,
         SLOW_CONNECTION,
         &[],
@@ -147,8 +147,8 @@ const fn client_spec(
 const ON: Argument = Argument::new("on", "pure-token").after("ON");
 const OFF: Argument = Argument::new("off", "pure-token").after("OFF");
 
-pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
-    CommandId::ObjectEncoding,
+pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+    Verb::ObjectEncoding,
     "object|encoding",
     3,
     "Get the encoding that Redis would use for the value of a key",
@@ -158,8 +158,8 @@ pub(crate) const OBJECT_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
 .second_is_key(&["RO"])
 .with_args(&[KEY])];
 
-pub(crate) const MEMORY_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
-    CommandId::MemoryUsage,
+pub(crate) const MEMORY_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+    Verb::MemoryUsage,
     "memory|usage",
     -3,
     "Estimate the memory usage of a key",
@@ -221,17 +221,15 @@ const fn slow_spec(
 ) -> CommandSpec {
     // Each subcommand dates from the same Redis version as its container.
     let since = if name.as_bytes()[0] == b's' { "2.2.12" } else { "2.8.13" };
-    CommandSpec::basic(CommandId::SlowAbout(word), name, arity, summary)
-        .redis(since, "server")
-        .with_flags(
-            LATENCY_FLAGS,
-            ADMIN,
-            &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
-        )
+    CommandSpec::new(Verb::SlowAbout(word), name, arity, summary).redis(since, "server").with_flags(
+        LATENCY_FLAGS,
+        ADMIN,
+        &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"],
+    )
 }
 
-pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
-    CommandId::ConfigGet,
+pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::new(
+    Verb::ConfigGet,
     "config|get",
     -3,
     "Get the values of configuration parameters",
@@ -242,8 +240,8 @@ pub(crate) const CONFIG_SUBCOMMANDS: &[CommandSpec] = &[CommandSpec::basic(
 .with_args(&[Argument::new("parameter", "string").multiple()])];
 
 pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::basic(
-        CommandId::RingCancel,
+    CommandSpec::new(
+        Verb::RingCancel,
         "ring|cancel",
         2,
         "Cancel the membership change in progress",
@@ -256,8 +254,8 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
         "No effect; the members enable conditional writes by themselves",
     )
     .with_flags(RING_FLAGS, ADMIN, &[]),
-    CommandSpec::basic(
-        CommandId::RingEvict,
+    CommandSpec::new(
+        Verb::RingEvict,
         "ring|evict",
         -3,
         "Remove permanently failed members, and re-replicate their data",
@@ -269,16 +267,16 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
         Argument::new("force", "pure-token").after("FORCE").optional(),
         Argument::new("accept-loss", "pure-token").after("ACCEPT-LOSS").optional(),
     ]),
-    CommandSpec::basic(
-        CommandId::RingJoin,
+    CommandSpec::new(
+        Verb::RingJoin,
         "ring|join",
         3,
         "Make this empty, single node join the cluster of the member at a peer address",
     )
     .with_flags(RING_FLAGS, ADMIN, &[])
     .with_args(&[Argument::new("address", "string")]),
-    CommandSpec::basic(
-        CommandId::RingLeave,
+    CommandSpec::new(
+        Verb::RingLeave,
         "ring|leave",
         3,
         "Remove a live member after it has handed over its data",
@@ -324,8 +322,8 @@ pub(crate) const RING_SUBCOMMANDS: &[CommandSpec] = &[
 ];
 
 pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
-    CommandSpec::basic(
-        CommandId::RecordsList,
+    CommandSpec::new(
+        Verb::RecordsList,
         "records|list",
         -5,
         "List this node's records in a range of slots, with versions and tombstones",
@@ -338,8 +336,8 @@ pub(crate) const RECORDS_SUBCOMMANDS: &[CommandSpec] = &[
         Argument::new("count", "integer"),
         Argument::new("after-key", "string").optional(),
     ]),
-    CommandSpec::basic(
-        CommandId::RecordsRestore,
+    CommandSpec::new(
+        Verb::RecordsRestore,
         "records|restore",
         -5,
         "Write a record with its original version, unless the key has a newer one",
@@ -424,7 +422,7 @@ const fn cluster_spec(
     arity: i8,
     summary: &'static str,
 ) -> CommandSpec {
-    CommandSpec::basic(CommandId::ClusterAbout(word), name, arity, summary)
+    CommandSpec::new(Verb::ClusterAbout(word), name, arity, summary)
         .redis("3.0.0", "cluster")
         .with_flags(&["stale"], &["@slow"], &[])
 }

@@ -7,9 +7,85 @@ use crate::resp::ttl::Unit;
 /// The identity of a command or subcommand. Only synonyms, such as GETRANGE and SUBSTR, share one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// A command that parses into a [`Command`](crate::resp::command::Command).
-    Basic(CommandId),
+    Get,
+    Set,
+    /// `SETEX` and `PSETEX`
+    SetFor(Unit),
+    /// `TTL` and `PTTL`
+    Left(Unit),
+    /// `EXPIRETIME` and `PEXPIRETIME`
+    Ends(Unit),
+    Del,
     Unlink,
+    Exists,
+    Mget,
+    Mset,
+    Strlen,
+    Type,
+    /// `GETRANGE`, and its old name `SUBSTR`
+    GetRange,
+    /// `OBJECT` without a subcommand.
+    Object,
+    ObjectEncoding,
+    /// `MEMORY` without a subcommand.
+    Memory,
+    MemoryUsage,
+    /// `SLOWLOG` without a subcommand.
+    Slowlog,
+    /// `LATENCY` without a subcommand.
+    Latency,
+    /// A subcommand of `SLOWLOG` or `LATENCY`.
+    SlowAbout(SlowSubcommand),
+    Wait,
+    Time,
+    /// `CLUSTER` without a subcommand.
+    Cluster,
+    /// A subcommand of `CLUSTER`.
+    ClusterAbout(ClusterSubcommand),
+    /// `READONLY`, `READWRITE` and `ASKING`, which succeed but have no effect.
+    Accepted,
+    Ping,
+    Echo,
+    Command,
+    CommandCount,
+    CommandDocs,
+    CommandGetkeys,
+    CommandInfo,
+    CommandList,
+    Info,
+    /// `CLIENT` without a subcommand.
+    Client,
+    /// A subcommand of `CLIENT`.
+    ClientAbout(ClientSubcommand),
+    /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`, which succeed but have no effect.
+    OnOrOff,
+    Select,
+    /// `CONFIG` without a subcommand.
+    Config,
+    ConfigGet,
+    Dbsize,
+    RandomKey,
+    Scan,
+    Keys,
+    /// `FLUSHALL` and `FLUSHDB`
+    Flush,
+    Quit,
+    Reset,
+    Multi,
+    Exec,
+    Discard,
+    Watch,
+    Unwatch,
+    Consistency,
+    Ring,
+    RingCancel,
+    RingEvict,
+    RingJoin,
+    RingLeave,
+    /// `RECORDS` without a subcommand.
+    Records,
+    RecordsList,
+    RecordsRestore,
     /// `ACL` without a subcommand.
     AclContainer,
     /// `SCRIPT` without a subcommand.
@@ -75,133 +151,6 @@ pub enum AdminVerb {
     RingRebalance,
     RingLimits,
     RingLeaveZone,
-}
-
-/// A command or subcommand that needs neither users nor conditional writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommandId {
-    /// `GET`
-    Get,
-    /// `SET`
-    Set,
-    /// `SETEX` and `PSETEX`
-    SetFor(Unit),
-    /// `TTL` and `PTTL`
-    Left(Unit),
-    /// `EXPIRETIME` and `PEXPIRETIME`
-    Ends(Unit),
-    /// `DEL`
-    Del,
-    /// `EXISTS`
-    Exists,
-    /// `MGET`
-    Mget,
-    /// `MSET`
-    Mset,
-    /// `STRLEN`
-    Strlen,
-    /// `TYPE`
-    Type,
-    /// `GETRANGE`, and its old name `SUBSTR`
-    GetRange,
-    /// `OBJECT` without a subcommand.
-    Object,
-    /// `OBJECT ENCODING`
-    ObjectEncoding,
-    /// `MEMORY` without a subcommand.
-    Memory,
-    /// `MEMORY USAGE`
-    MemoryUsage,
-    /// `SLOWLOG` without a subcommand.
-    Slowlog,
-    /// `LATENCY` without a subcommand.
-    Latency,
-    /// A subcommand of `SLOWLOG` or `LATENCY`.
-    SlowAbout(SlowSubcommand),
-    /// `WAIT`
-    Wait,
-    /// `TIME`
-    Time,
-    /// `CLUSTER` without a subcommand.
-    Cluster,
-    /// A subcommand of `CLUSTER`.
-    ClusterAbout(ClusterSubcommand),
-    /// `READONLY`, `READWRITE` and `ASKING`, which succeed but have no effect.
-    Accepted,
-    /// `PING`
-    Ping,
-    /// `ECHO`
-    Echo,
-    /// `HELLO`
-    Hello,
-    /// `COMMAND`
-    Command,
-    /// `COMMAND COUNT`
-    CommandCount,
-    /// `COMMAND DOCS`
-    CommandDocs,
-    /// `COMMAND GETKEYS`
-    CommandGetkeys,
-    /// `COMMAND INFO`
-    CommandInfo,
-    /// `COMMAND LIST`
-    CommandList,
-    /// `INFO`
-    Info,
-    /// `CLIENT` without a subcommand.
-    Client,
-    /// A subcommand of `CLIENT`.
-    ClientAbout(ClientSubcommand),
-    /// `CLIENT NO-EVICT` and `CLIENT NO-TOUCH`, which succeed but have no effect.
-    OnOrOff,
-    /// `SELECT`
-    Select,
-    /// `CONFIG` without a subcommand.
-    Config,
-    /// `CONFIG GET`
-    ConfigGet,
-    /// `DBSIZE`
-    Dbsize,
-    /// `RANDOMKEY`
-    RandomKey,
-    /// `SCAN`
-    Scan,
-    /// `KEYS`
-    Keys,
-    /// `FLUSHALL` and `FLUSHDB`
-    Flush,
-    /// `QUIT`
-    Quit,
-    /// `RESET`
-    Reset,
-    /// `MULTI`
-    Multi,
-    /// `EXEC`
-    Exec,
-    /// `DISCARD`
-    Discard,
-    /// `WATCH`
-    Watch,
-    /// `UNWATCH`
-    Unwatch,
-    /// `CONSISTENCY`
-    Consistency,
-    /// `RING`
-    Ring,
-    /// `RING CANCEL`
-    RingCancel,
-    /// `RING EVICT`
-    RingEvict,
-    /// `RING JOIN`
-    RingJoin,
-    /// `RING LEAVE`
-    RingLeave,
-    /// `RECORDS` without a subcommand.
-    Records,
-    /// `RECORDS LIST`
-    RecordsList,
-    /// `RECORDS RESTORE`
-    RecordsRestore,
 }
 
 /// The identifier of a `CLIENT` subcommand.

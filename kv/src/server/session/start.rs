@@ -17,7 +17,7 @@ use crate::{
         codec::{args::Args, reply},
         command::{Command, access::AccessCommand, client::ReplyMode},
         error::{CommandError, MAX_CLIENTS_REACHED},
-        table::{Lookup, spec::CommandSpec, verb::CommandId, verb::Verb},
+        table::{Lookup, spec::CommandSpec, verb::Verb},
     },
     server::{
         admin::health::LOADING,
@@ -43,10 +43,10 @@ impl Session {
         };
 
         let level = match spec.verb {
-            Verb::Basic(CommandId::Exec) => Some(self.write_level),
+            Verb::Exec => Some(self.write_level),
             // A queued command has no level: its instant QUEUED replies would distort that level's latency quantiles.
             _ if self.multi.is_some() => None,
-            Verb::Basic(CommandId::Watch) => Some(self.read_level),
+            Verb::Watch => Some(self.read_level),
             _ if spec.flags.contains(&"readonly") => Some(self.read_level),
             _ if is_write(spec) => Some(self.write_level),
             _ => None,
@@ -120,7 +120,7 @@ impl Session {
             Permission::MustWait => return None,
             Permission::TimedOut => {
                 // A rejected EXEC still ends its block.
-                if spec.verb == Verb::Basic(CommandId::Exec) {
+                if spec.verb == Verb::Exec {
                     self.multi = None;
                     self.watch = None;
                 }

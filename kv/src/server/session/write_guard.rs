@@ -23,7 +23,6 @@ use crate::{
         error::integer,
         table::{
             spec::CommandSpec,
-            verb::CommandId,
             verb::{UpdateVerb, Verb},
         },
     },
@@ -210,7 +209,7 @@ impl Session {
         command_bytes: usize,
     ) -> Permission {
         let WriteSize { total, largest } = match &self.multi {
-            Some(multi) if spec.verb == Verb::Basic(CommandId::Exec) => {
+            Some(multi) if spec.verb == Verb::Exec => {
                 // A block counts as the greatest of three estimates: its arguments, the bytes that it may add, and the
                 // stored values that it writes again.
                 let arguments = large_arguments(multi.args());

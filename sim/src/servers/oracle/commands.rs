@@ -12,8 +12,7 @@ use kv::{
             COMMANDS,
             spec::CommandSpec,
             unsupported::UNSUPPORTED,
-            verb::{AccessVerb, AdminVerb, Verb},
-            verb::{ClientSubcommand, ClusterSubcommand, CommandId},
+            verb::{AccessVerb, AdminVerb, ClientSubcommand, ClusterSubcommand, Verb},
         },
         ttl::Unit,
     },
@@ -65,7 +64,7 @@ impl Oracle {
         let specs: Vec<&CommandSpec> = match roll {
             0..40 => COMMANDS[..FREQUENT_COMMANDS].iter().collect(),
             40..55 => all.filter(|spec| spec.keys.is_some()).collect(),
-            55..62 => all.filter(|spec| spec.verb == Verb::Basic(CommandId::Scan)).collect(),
+            55..62 => all.filter(|spec| spec.verb == Verb::Scan).collect(),
             _ => all.collect(),
         };
 
@@ -122,7 +121,7 @@ impl Oracle {
             3 => Step::refused(&["MSET", &key, "refused", &"k".repeat(limits.key + 1), "refused"]),
             4 => Step::refused(&["SET", &key, "refused", "PX", "0"]),
             // One argument too many, as the arity counts the name. EXEC has an error of its own for that.
-            5 if spec.arity > 0 && spec.verb != Verb::Basic(CommandId::Exec) => {
+            5 if spec.arity > 0 && spec.verb != Verb::Exec => {
                 Step::refused(&name(spec)).with(vec![key; spec.arity.unsigned_abs().into()])
             }
             _ => Step::refused(&["NO-SUCH-COMMAND", &key]),
@@ -138,85 +137,82 @@ impl Oracle {
     /// Generates a call of a command. Most take one step. The arms that `return` may take several.
     #[warn(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     fn steps(&mut self, spec: &CommandSpec) -> Vec<Step> {
-        vec![match spec.verb {
-            Verb::Basic(id) => return self.basic(id, spec),
-            Verb::Unlink => self.multi_key(CommandId::Del, spec),
-            Verb::AclContainer | Verb::ScriptContainer => Step::refused(&name(spec)),
-            Verb::Update(verb) => self.update(verb, spec),
-            Verb::Script(verb) => self.script(verb, spec),
-            Verb::Access(AccessVerb::Hello) => self.hello(),
-            Verb::Access(AccessVerb::ClientKill) => {
-                return self.client_command(ClientSubcommand::Kill, &name(spec));
-            }
-            Verb::Access(verb) => access_command(verb, spec),
-            Verb::Admin(verb) => admin_command(verb),
-        }]
-    }
-
-    /// Like [`Self::steps`], for a basic command.
-    fn basic(&mut self, id: CommandId, spec: &CommandSpec) -> Vec<Step> {
-        use CommandId as Id;
         let name = name(spec);
         // This builds the command from its arguments.
         let with = |words: &[&str], expect| Step::new(&[&name, words].concat(), expect);
         let ok = Expect::ok();
         let refused = Expect::Error("ERR");
 
-        vec![match id {
+        vec![match spec.verb {
             // Commands on keys.
-            Id::Get => self.read(spec, Query::Value),
-            Id::Strlen => self.read(spec, Query::Length),
-            Id::Type => self.read(spec, Query::Type),
-            Id::ObjectEncoding | Id::MemoryUsage => self.read(spec, Query::Presence),
-            Id::Left(unit) => self.read(spec, Query::Ttl(unit)),
-            Id::Ends(unit) => self.read(spec, Query::ExpiryTime(unit)),
-            Id::GetRange => self.get_range(spec),
-            Id::Watch => return self.watch(),
-            Id::Set | Id::SetFor(_) => self.set(spec),
-            Id::Mget | Id::Exists | Id::Del | Id::Mset => self.multi_key(id, spec),
-            Id::Scan => self.next_scan(),
-            Id::RecordsRestore => self.restore(),
+            Verb::Get => self.read(spec, Query::Value),
+            Verb::Strlen => self.read(spec, Query::Length),
+            Verb::Type => self.read(spec, Query::Type),
+            Verb::ObjectEncoding | Verb::MemoryUsage => self.read(spec, Query::Presence),
+            Verb::Left(unit) => self.read(spec, Query::Ttl(unit)),
+            Verb::Ends(unit) => self.read(spec, Query::ExpiryTime(unit)),
+            Verb::GetRange => self.get_range(spec),
+            Verb::Watch => return self.watch(),
+            Verb::Set | Verb::SetFor(_) => self.set(spec),
+            Verb::Mget | Verb::Exists | Verb::Del | Verb::Mset => self.multi_key(spec.verb, spec),
+            Verb::Unlink => self.multi_key(Verb::Del, spec),
+            Verb::Update(verb) => self.update(verb, spec),
+            Verb::Script(verb) => self.script(verb, spec),
+            Verb::Scan => self.next_scan(),
+            Verb::RecordsRestore => self.restore(),
 
             // Commands on the connection and the settings.
-            Id::ClusterAbout(which) => self.cluster_command(which, &name),
-            Id::ClientAbout(which) => return self.client_command(which, &name),
-            Id::Multi => return self.transaction(),
-            Id::Reset => return self.reset(),
+            Verb::ClusterAbout(which) => self.cluster_command(which, &name),
+            Verb::ClientAbout(which) => return self.client_command(which, &name),
+            Verb::Multi => return self.transaction(),
+            Verb::Reset => return self.reset(),
             // A command after QUIT must get no reply.
-            Id::Quit => return vec![with(&[], Expect::Quit), self.invalid(spec).silent()],
-            Id::Consistency => self.consistency(),
-            Id::Hello => self.hello(),
-            Id::ConfigGet => self.config_get(),
+            Verb::Quit => return vec![with(&[], Expect::Quit), self.invalid(spec).silent()],
+            Verb::Consistency => self.consistency(),
+            Verb::Access(AccessVerb::Hello) => self.hello(),
+            Verb::ConfigGet => self.config_get(),
+            Verb::Access(AccessVerb::ClientKill) => {
+                return self.client_command(ClientSubcommand::Kill, &name);
+            }
+            Verb::Access(verb) => access_command(verb, spec),
+            Verb::Admin(verb) => admin_command(verb),
 
             // Commands with fixed arguments.
-            Id::Ping | Id::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
-            Id::Time => with(&[], Expect::Time),
-            Id::Ring => with(&[], Expect::Ring),
+            Verb::Ping | Verb::Echo => with(&["a\r\nb"], Expect::Reply(bulk("a\r\nb"))),
+            Verb::Time => with(&[], Expect::Time),
+            Verb::Ring => with(&[], Expect::Ring),
             // Each run requests all sections once, after the audit.
-            Id::Info => with(&["keyspace"], Expect::Success),
-            Id::CommandCount => with(&[], Expect::Reply(Reply::Integer(COMMANDS.len() as i64))),
-            Id::CommandGetkeys => with(&["GET", "k"], Expect::Reply(Reply::Array(vec![bulk("k")]))),
-            Id::CommandDocs | Id::CommandInfo => with(&["set"], Expect::Success),
-            Id::SlowAbout(_) if spec.arity == 3 => with(&["command"], Expect::Success),
-            Id::Command | Id::CommandList | Id::SlowAbout(_) => with(&[], Expect::Success),
-            Id::RandomKey => with(&[], Expect::Success),
-            Id::Wait => with(&["1", "0"], Expect::Success),
-            Id::RecordsList => with(&["0", "99", "5"], Expect::Success),
-            Id::Accepted | Id::Unwatch => with(&[], ok),
-            Id::OnOrOff => with(&["on"], ok),
-            Id::Select => with(&["0"], ok),
+            Verb::Info => with(&["keyspace"], Expect::Success),
+            Verb::CommandCount => with(&[], Expect::Reply(Reply::Integer(COMMANDS.len() as i64))),
+            Verb::CommandGetkeys => {
+                with(&["GET", "k"], Expect::Reply(Reply::Array(vec![bulk("k")])))
+            }
+            Verb::CommandDocs | Verb::CommandInfo => with(&["set"], Expect::Success),
+            Verb::SlowAbout(_) if spec.arity == 3 => with(&["command"], Expect::Success),
+            Verb::Command | Verb::CommandList | Verb::SlowAbout(_) => with(&[], Expect::Success),
+            Verb::RandomKey => with(&[], Expect::Success),
+            Verb::Wait => with(&["1", "0"], Expect::Success),
+            Verb::RecordsList => with(&["0", "99", "5"], Expect::Success),
+            Verb::Accepted | Verb::Unwatch => with(&[], ok),
+            Verb::OnOrOff => with(&["on"], ok),
+            Verb::Select => with(&["0"], ok),
 
             // The operator changes the ring. These name no member.
-            Id::RingEvict | Id::RingLeave => with(&["n9999"], Expect::Anything),
-            Id::RingJoin | Id::RingCancel => with(&["?"], refused),
+            Verb::RingEvict | Verb::RingLeave => with(&["n9999"], Expect::Anything),
+            Verb::RingJoin | Verb::RingCancel => with(&["?"], refused),
 
             // These visit every slot, so only the final audit runs them.
-            Id::Flush if !self.setup.tuning.server.allow_flush => with(&[], refused),
-            Id::Keys | Id::Dbsize | Id::Flush => with(&["*", "*"], refused),
+            Verb::Flush if !self.setup.tuning.server.allow_flush => with(&[], refused),
+            Verb::Keys | Verb::Dbsize | Verb::Flush => with(&["*", "*"], refused),
 
             // These need an open block or a subcommand.
-            Id::Exec | Id::Discard | Id::Object | Id::Memory | Id::Slowlog => with(&[], refused),
-            Id::Latency | Id::Cluster | Id::Client | Id::Config | Id::Records => with(&[], refused),
+            Verb::Exec | Verb::Discard | Verb::Object | Verb::Memory | Verb::Slowlog => {
+                with(&[], refused)
+            }
+            Verb::Latency | Verb::Cluster | Verb::Client | Verb::Config | Verb::Records => {
+                with(&[], refused)
+            }
+            Verb::AclContainer | Verb::ScriptContainer => Step::refused(&name),
         }]
     }
 
@@ -233,7 +229,7 @@ impl Oracle {
         let write = |ttl| Expect::Write(vec![(key.clone(), value.clone())], ttl);
         let count = pick(&[1, 300, 1_000_000], &mut self.random);
 
-        if let Verb::Basic(CommandId::SetFor(unit)) = spec.verb {
+        if let Verb::SetFor(unit) = spec.verb {
             let words = [spec.name, &key, &count.to_string(), &value];
             return Step::new(&words, write(Ttl::After(count * millis(unit))));
         }
@@ -252,17 +248,17 @@ impl Oracle {
     }
 
     /// Generates a command with several keys, which may repeat.
-    fn multi_key(&mut self, id: CommandId, spec: &CommandSpec) -> Step {
+    fn multi_key(&mut self, verb: Verb, spec: &CommandSpec) -> Step {
         let count = pick(&[1, 1, 2, 3, 5, 20], &mut self.random);
         let keys: Vec<String> = (0..count).map(|_| self.key()).collect();
         let mut distinct = keys.clone();
         distinct.sort_unstable();
         distinct.dedup();
 
-        let expect = match id {
-            CommandId::Mget => Expect::Mget(keys.clone()),
-            CommandId::Exists => Expect::Exists(keys.clone()),
-            CommandId::Del => Expect::Del(distinct),
+        let expect = match verb {
+            Verb::Mget => Expect::Mget(keys.clone()),
+            Verb::Exists => Expect::Exists(keys.clone()),
+            Verb::Del => Expect::Del(distinct),
             _ => return self.mset(keys),
         };
         Step::new(&[spec.name], expect).with(keys)

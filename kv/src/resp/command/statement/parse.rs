@@ -13,7 +13,6 @@ use crate::{
         error::{CommandError, excerpt, integer},
         table::{
             spec::CommandSpec,
-            verb::CommandId,
             verb::{UpdateVerb, Verb},
         },
         ttl::{Expiry, Unit, capped},
@@ -50,8 +49,7 @@ impl Statement {
         let parser = Parser { name: spec.name, args, limits, now };
         let (operation, form) = match spec.verb {
             Verb::Update(verb) => parser.update(verb)?,
-            Verb::Basic(CommandId::Set) => parser.set()?,
-            Verb::Basic(_) | Verb::Unlink => return parser.plain(),
+            Verb::Set => parser.set()?,
             Verb::Script(_)
             | Verb::ScriptContainer
             | Verb::Access(_)
@@ -59,6 +57,7 @@ impl Statement {
             | Verb::Admin(_) => {
                 return Err(StatementError::NotAllowed(spec.name));
             }
+            _ => return parser.plain(),
         };
         Ok(Self::Single(KeyOperation { key: Key::new(args.get(1), limits)?, operation, form }))
     }

@@ -21,7 +21,7 @@ use crate::{
         acl::Denial,
         codec::{args::Args, reply},
         error::excerpt,
-        table::{Lookup, spec::CommandSpec, verb::CommandId, verb::Verb},
+        table::{Lookup, spec::CommandSpec, verb::Verb},
     },
     server::{
         config::tls_options::TlsMode,
@@ -148,7 +148,7 @@ impl Session {
 
     /// Replies with a denial. A denied EXEC also discards its transaction.
     fn refuse_denied(&mut self, command: Option<&CommandSpec>, denial: &dyn Display) {
-        if command.is_some_and(|command| command.verb == Verb::Basic(CommandId::Exec)) {
+        if command.is_some_and(|command| command.verb == Verb::Exec) {
             return self.refuse_exec(denial);
         }
         self.refuse_next(&denial);

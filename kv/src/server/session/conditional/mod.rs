@@ -33,7 +33,7 @@ use crate::{
             statement::{Statement, StatementError},
         },
         error::{CommandError, excerpt},
-        table::{spec::CommandSpec, verb::CommandId, verb::Verb},
+        table::{spec::CommandSpec, verb::Verb},
     },
     server::admin::health::LOADING,
 };
@@ -66,19 +66,15 @@ impl Session {
     pub(super) fn is_conditional(&self, spec: &CommandSpec, args: Args<'_>) -> bool {
         match spec.verb {
             // These run at once even inside MULTI.
-            Verb::Basic(
-                CommandId::Multi | CommandId::Discard | CommandId::Quit | CommandId::Reset,
-            ) => false,
-            Verb::Basic(CommandId::Exec | CommandId::Watch) => true,
+            Verb::Multi | Verb::Discard | Verb::Quit | Verb::Reset => false,
+            Verb::Exec | Verb::Watch => true,
             Verb::Update(_) | Verb::Script(_) => true,
             // Inside MULTI, every other command is queued.
             _ if self.multi.is_some() => true,
             // The options follow `SET key value`.
-            Verb::Basic(CommandId::Set) => args.from(3).any(is_conditional_option),
+            Verb::Set => args.from(3).any(is_conditional_option),
             // Otherwise DEL is a plain write.
-            Verb::Basic(CommandId::Del) => {
-                self.write_level.is_majority() && self.has_conditional_writes()
-            }
+            Verb::Del => self.write_level.is_majority() && self.has_conditional_writes(),
             _ => false,
         }
     }
@@ -111,7 +107,7 @@ impl Session {
             self.refuse_connection();
             return Ok(());
         }
-        if spec.verb == Verb::Basic(CommandId::Exec) {
+        if spec.verb == Verb::Exec {
             return self.exec();
         }
 
@@ -125,9 +121,9 @@ impl Session {
         })?;
 
         match spec.verb {
-            Verb::Basic(CommandId::Watch) => self.watch(args),
+            Verb::Watch => self.watch(args),
             _ if self.multi.is_some() => self.queue(spec, args),
-            Verb::Basic(CommandId::Del) => self.delete_exactly(args),
+            Verb::Del => self.delete_exactly(args),
             Verb::Script(verb) => self.script_command(verb, args),
             _ => self.update(spec, args),
         }
