@@ -133,6 +133,16 @@ async fn leaves_weight_to_operator(server: &Arc<Server>) -> bool {
 }
 
 #[tokio::test]
+async fn initial_placement_applies_the_weight_after_a_restart() {
+    let founder = Founder::of(&PEERS[..1]).with_weight();
+    stop(founder.start().unwrap()).await;
+
+    let server = founder.start().unwrap();
+    timeout(TEST_TIMEOUT, zones::assign_initial(server.clone())).await.unwrap();
+    assert_eq!(server.node.ring().placement_of(NodeId(1)).weight, weight());
+}
+
+#[tokio::test]
 async fn initial_placement_ends_with_a_rebalance_between_two_polls() {
     let founder = Founder::of(&PEERS).with_weight();
     let server = founder.start().unwrap();
