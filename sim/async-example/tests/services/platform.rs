@@ -306,7 +306,7 @@ fn read_from_a_peer_that_lost_power_waits_forever_without_keepalive() {
         let path = directory.path().join("scenario");
         let text = format!(
             "(version: 1, seed: 0,
-              cluster: (nodes: 2, revision: 1, without_keepalive: {without_keepalive}, sync_us: (1, 1), client_timeout_us: 500000),
+              cluster: (nodes: 2, revision: 5, without_keepalive: {without_keepalive}, sync_us: (1, 1), client_timeout_us: 500000),
               network: (usual: (latency_us: (100, 100), loss: 0, duplicate: 0, reorder: 0), links: []),
               operations: [], faults: [(at_ms: 100, for_ms: 10, kind: Crash([1]))], heal_at_ms: 1000, converge_within_ms: 1000)"
         );

@@ -164,7 +164,7 @@ impl State {
         for file in files {
             let content = &self.files[&file].content;
             let to_sector = |index| Sector { file, index };
-            if self.counts_holes {
+            if self.corrupts_holes {
                 sectors.extend(content.at_rest().map(to_sector));
             } else {
                 sectors.extend(content.stored_at_rest().map(to_sector));

@@ -21,8 +21,8 @@ const MAX_TEMPORARY_NAMES: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct FileSites {
-    /// Whether sites have the numbers of the current revision, and not those up to revision 4.
-    pub(super) are_normalized: bool,
+    /// Whether each word without a digit counts, also in a temporary name or an id.
+    pub(super) are_literal: bool,
     /// The identity of each temporary name, by the hash of that name. It outlasts the name, as an open file does.
     temporary_names: FxHashMap<u64, u64>,
 }
@@ -48,12 +48,12 @@ impl FileSites {
         let operations = u16::from_le_bytes([operation.bit(), previous]).into();
         let path = operation.path();
 
-        let hash = if self.are_normalized {
-            path.split('/').fold(operations, |hash, name| self.hash_name(name, hash))
-        } else {
+        let hash = if self.are_literal {
             let words = path.split(|letter: char| !letter.is_alphanumeric());
             let name = String::from_iter(words.filter(|word| !has_digit(word)));
             xxh3_64_with_seed(name.as_bytes(), operations)
+        } else {
+            path.split('/').fold(operations, |hash, name| self.hash_name(name, hash))
         };
         CodeSite::File(hash as u32)
     }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn temporary_name_is_known_by_its_stack_and_its_short_words() {
-        let mut sites = FileSites { are_normalized: true, ..FileSites::default() };
+        let mut sites = FileSites::default();
         let mut site_of = |directory: &str, stack| {
             sites.add_temporary(directory, stack);
             sites.site_of(FileOperation::Fsync(&format!("{directory}/data")), 0)

@@ -84,7 +84,7 @@ impl Volume {
         let state = &mut *self.lock();
         state.guest_quota = Some(quota);
         if let Some(tree) = &mut state.tree {
-            tree.set_quota(quota, false);
+            tree.set_quota(quota);
         }
     }
 

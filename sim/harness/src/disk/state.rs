@@ -35,8 +35,8 @@ pub(super) struct State {
     pub(super) sector_bytes: usize,
     /// Whether a power failure tears no sector, and leaves no gap in what was appended, as on ext4.
     pub(super) has_ordered_appends: bool,
-    /// Whether the holes before a file's last write count as data: for the quota, and as places of corruption.
-    pub(super) counts_holes: bool,
+    /// Whether corruption can hit a hole. A volume's sparse files would otherwise draw most of it away from their data.
+    pub(super) corrupts_holes: bool,
     pub(super) quota: Quota,
     pub(super) names: Names,
     pub(super) files: BTreeMap<FileId, Inode>,
@@ -59,7 +59,7 @@ impl State {
         Self {
             sector_bytes,
             has_ordered_appends: false,
-            counts_holes: true,
+            corrupts_holes: true,
             quota: Quota::default(),
             names: Names::default(),
             files: BTreeMap::new(),
@@ -163,15 +163,12 @@ impl State {
 
     /// Returns the bytes of a file that count for the quota.
     pub(super) fn stored_bytes(&self, id: FileId) -> u64 {
-        let cache = self.files[&id].content.cache();
-        (if self.counts_holes { cache.len() } else { cache.stored_bytes() }) as u64
+        self.files[&id].content.cache().stored_bytes() as u64
     }
 
     /// Returns the number by which a write to a range would raise those.
     pub(super) fn growth(&self, id: FileId, range: &Range<usize>) -> u64 {
-        let cache = self.files[&id].content.cache();
-        let appended = range.end.saturating_sub(cache.len());
-        (if self.counts_holes { appended } else { cache.missing_bytes(range) }) as u64
+        self.files[&id].content.cache().missing_bytes(range) as u64
     }
 
     /// Returns the number of free sectors.

@@ -52,7 +52,8 @@ fn is_within(path: &str, directory: &str) -> bool {
 
 impl Tree {
     pub(super) fn new() -> Self {
-        let disk = State::new(SECTOR_BYTES);
+        let mut disk = State::new(SECTOR_BYTES);
+        disk.corrupts_holes = false;
         let mut tree = Self {
             disk,
             attributes: BTreeMap::new(),
@@ -227,9 +228,8 @@ impl Tree {
         self.stored_bytes = self.disk.files.keys().map(|id| self.disk.stored_bytes(*id)).sum();
     }
 
-    pub(super) fn set_quota(&mut self, quota: Quota, counts_holes: bool) {
+    pub(super) fn set_quota(&mut self, quota: Quota) {
         self.disk.quota = quota;
-        self.disk.counts_holes = counts_holes;
         self.count_stored_bytes();
     }
 

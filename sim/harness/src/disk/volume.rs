@@ -38,8 +38,6 @@ pub(crate) struct VolumeOptions {
     /// Whether it promises only what POSIX does, and not what ext4 adds.
     pub(crate) is_strict: bool,
     pub(crate) has_write_back: bool,
-    /// Whether the holes in a file count as data, unless the node is a guest.
-    pub(crate) counts_holes: bool,
     pub(crate) keeps_text: bool,
 }
 
@@ -128,8 +126,7 @@ impl VolumeState {
             let mut tree = Tree::new();
             tree.disk.has_ordered_appends = !options.is_strict;
             tree.write_back = options.has_write_back.then(WriteBack::default);
-            let counts_holes = options.counts_holes && self.guest_quota.is_none();
-            tree.set_quota(self.guest_quota.unwrap_or_default(), counts_holes);
+            tree.set_quota(self.guest_quota.unwrap_or_default());
             Box::new(tree)
         })
     }
@@ -307,10 +304,10 @@ impl Volume {
     }
 
     /// Reports the sites of operations from now on, and crashes at these, with a kill or a power failure.
-    pub(crate) fn watch_sites(&self, armed: Vec<(CodeSite, bool)>, are_normalized: bool) {
+    pub(crate) fn watch_sites(&self, armed: Vec<(CodeSite, bool)>, are_literal: bool) {
         let state = &mut *self.lock();
         state.has_sites = true;
-        state.crash_points.sites.are_normalized = are_normalized;
+        state.crash_points.sites.are_literal = are_literal;
         state.crash_points.armed_sites = armed;
     }
 
@@ -370,18 +367,14 @@ impl Volume {
         }
 
         let mut random = state.random();
-        let restores_names = self.0.options.has_write_back || state.has_sites;
         let tree = state.tree(&self.0.options);
         tree.disk.invalidate_handles();
         if is_kill {
             return Vec::new();
         }
 
-        // The names are in the event log, which a scenario of an earlier revision must keep.
         let mut report = power_report::power_off(tree, &mut random);
-        if restores_names {
-            tree.restore_names();
-        }
+        tree.restore_names();
 
         for volume in owned_volumes {
             report.extend(volume.tear(&mut random));

@@ -139,11 +139,7 @@ impl Host {
             // A script takes a microsecond for each step.
             let steps = world.now_us().saturating_sub(START_US);
             let fair_steps = self.fair_from.map_or(0, |first| steps.saturating_sub(first));
-            if context.platform.revision == 0 {
-                context.seed = fair_steps;
-            } else {
-                context.seed_model_step(fair_steps, self.shared.restarts.get());
-            }
+            context.seed_model_step(fair_steps, self.shared.restarts.get());
             context.random = None;
         } else {
             let world = world.0.borrow();
@@ -299,7 +295,6 @@ impl System for Adapter {
 
         let started_us = if setup.counterexample { 0 } else { world.0.borrow().started_us };
         context.platform = Platform {
-            revision: setup.revision,
             has_keepalive: !setup.without_keepalive,
             has_short_timeout: setup.short_stream_timeout,
             started: Duration::from_micros(started_us),
@@ -311,6 +306,7 @@ impl System for Adapter {
         context.is_rehearsal = setup.is_rehearsal;
         context.thread_order = setup.thread_order;
         context.min_sleep = Duration::from_micros(setup.min_sleep_us);
+        context.has_literal_sites = setup.literal_sites;
         context.date = setup.date;
         context.traces_lines = setup.traced_lines;
         context.time_of_day_us = setup.time_of_day_us;

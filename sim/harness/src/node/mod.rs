@@ -34,6 +34,7 @@ pub(crate) mod layout;
 pub(crate) mod link;
 pub(crate) mod membership;
 pub(crate) mod process;
+mod revision;
 pub(crate) mod role;
 pub(crate) mod run_settings;
 pub(crate) mod scenario;

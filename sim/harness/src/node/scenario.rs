@@ -10,6 +10,7 @@ use super::{
     checks::Checks,
     layout::Layout,
     membership::AdminStep,
+    revision::{ImpliedSettings, Revision},
     role::{MAX_HOSTS, topology_of},
 };
 use crate::{
@@ -23,7 +24,6 @@ use crate::{
         },
     },
     platform::{
-        kernel::{FIRST_NORMALIZED_REVISION, REVISION},
         prefix_cache::CacheAccess,
         topology::{RoleSize, Topology},
     },
@@ -36,8 +36,6 @@ use crate::{
 
 /// The maximum size of the final burst. A server of a test gets no more connections.
 pub(crate) const MAX_FINAL_BURST: u64 = 64;
-
-const FIRST_DATED_REVISION: u32 = 4;
 
 /// A scenario of a cluster of nodes.
 pub(crate) type Scenario = scenario::Scenario<Cluster, Call, AdminStep>;
@@ -57,7 +55,7 @@ thread_local! {
     static PARSING: RefCell<Option<Parsing>> = const { RefCell::new(None) };
 }
 
-/// Parses a scenario file, and gives it the test's checks.
+/// Parses a scenario file of any revision as one of the current, and gives it the test's checks.
 #[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
     let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
@@ -66,7 +64,10 @@ pub(crate) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> 
     PARSING.set(Some(Parsing { checks: checks.clone(), options }));
     let plan = Plan::parse(text);
     PARSING.set(None);
-    plan
+
+    let mut plan = plan?;
+    plan.cluster.migrate();
+    Ok(plan)
 }
 
 fn with_parsing<T>(read: impl FnOnce(&Parsing) -> T) -> T {
@@ -125,9 +126,20 @@ pub(crate) struct Cluster {
     /// The time before which no fault point fires, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) warm_up_ms: u64,
-    /// The [revision](REVISION) of the simulated platform.
+    /// Always the current one, once the file is parsed.
     #[serde(default)]
-    pub(crate) revision: u32,
+    pub(crate) revision: Revision,
+    /// Whether the file was saved on an earlier platform, where its run may have differed.
+    #[serde(skip)]
+    #[derive_where(skip)]
+    pub(crate) is_migrated: bool,
+    /// Whether the random numbers of a state machine follow from the time of its start, and not from the number of its starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) start_time_seeds: bool,
+    /// Whether the number of a site depends on each word without a digit: also in a temporary name, in an id, and in the middle of
+    /// a long message.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) literal_sites: bool,
     /// The day on which the run starts. Only one of programs has that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) date: Option<Date>,
@@ -237,7 +249,10 @@ impl Cluster {
             fault_points: Vec::new(),
             draws_fault_points: false,
             warm_up_ms: 0,
-            revision: REVISION,
+            revision: Revision::CURRENT,
+            is_migrated: false,
+            start_time_seeds: false,
+            literal_sites: false,
             date: None,
             time_of_day_us: 0,
             without_keepalive: false,
@@ -271,6 +286,18 @@ impl Cluster {
         }
     }
 
+    /// Replaces the revision of a file with the settings that it implies.
+    fn migrate(&mut self) {
+        let ImpliedSettings { start_time_seeds, short_stream_timeout, literal_sites } =
+            self.revision.implied_settings();
+        self.start_time_seeds |= start_time_seeds;
+        self.short_stream_timeout |= short_stream_timeout;
+        self.literal_sites |= literal_sites;
+
+        self.is_migrated = self.revision != Revision::CURRENT;
+        self.revision = Revision::CURRENT;
+    }
+
     pub(crate) fn layout(&self) -> Layout<'_> {
         let topology = if self.roles.is_empty() {
             Topology::plain(self.nodes)
@@ -287,16 +314,10 @@ impl Cluster {
     }
 
     fn check_date(&self) -> Validation {
-        match self.date {
-            Some(_) if self.revision < FIRST_DATED_REVISION => invalid_field(
-                "cluster.date",
-                format!("cluster.date needs a revision of at least {FIRST_DATED_REVISION}"),
-            ),
-            None if self.time_of_day_us > 0 => {
-                invalid_field("cluster.time_of_day_us", "cluster.time_of_day_us needs a date")
-            }
-            _ => within("cluster.time_of_day_us", self.time_of_day_us, 0..=DAY_US - 1),
+        if self.date.is_none() && self.time_of_day_us > 0 {
+            return invalid_field("cluster.time_of_day_us", "cluster.time_of_day_us needs a date");
         }
+        within("cluster.time_of_day_us", self.time_of_day_us, 0..=DAY_US - 1)
     }
 
     /// Checks that the roles are those of the test.
@@ -344,22 +365,6 @@ impl Setup for Cluster {
         date::start_us(self.date, self.time_of_day_us)
     }
 
-    fn bounds_healed_latency(&self) -> bool {
-        self.revision > 0
-    }
-
-    fn has_write_back(&self) -> bool {
-        self.ordered_disks && self.revision > 1
-    }
-
-    fn counts_holes(&self) -> bool {
-        self.revision < 3
-    }
-
-    fn has_normalized_sites(&self) -> bool {
-        self.revision >= FIRST_NORMALIZED_REVISION
-    }
-
     fn has_strict_disks(&self) -> bool {
         !self.ordered_disks
     }
@@ -392,7 +397,6 @@ impl Setup for Cluster {
     }
 
     fn check(&self, changes: usize) -> Validation {
-        within("cluster.revision", self.revision, 0..=REVISION)?;
         self.check_date()?;
         within("cluster.warm_up_ms", self.warm_up_ms, 0..=MAX_MS)?;
         within("cluster.min_sleep_us", self.min_sleep_us, 0..=1_000_000)?;

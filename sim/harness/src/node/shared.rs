@@ -2,7 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     rc::Rc,
     sync::Arc,
 };
@@ -32,8 +32,6 @@ pub(crate) struct Shared {
     /// The number of restarts so far, and of the processes that have started on each node.
     pub(crate) restarts: Cell<u32>,
     starts_by_node: RefCell<BTreeMap<NodeId, u64>>,
-    /// The seeds of the processes so far, in revision 0.
-    process_seeds: RefCell<BTreeSet<u64>>,
     /// The timers that the nodes have set.
     pub(crate) timers: Cell<TimerLengths>,
     /// The site of each role.
@@ -69,7 +67,6 @@ impl Shared {
             issued: Cell::default(),
             restarts: Cell::default(),
             starts_by_node: RefCell::default(),
-            process_seeds: RefCell::default(),
             timers: Cell::default(),
             sites,
             drawn_configs,
@@ -93,21 +90,15 @@ impl Shared {
         self.restarts.update(|restarts| restarts + u32::from(*starts > 1));
         context.incarnation = self.restarts.get();
 
-        let hashed = derive_seed([self.seed, context.id.into(), *starts]);
-        let id_bits = u64::from(context.id).rotate_left(48);
-        match (setup.revision, setup.counterexample) {
-            (0, true) => context.process_seed = id_bits,
-            (0, false) => {
-                // A saved scenario keeps its random numbers, unless two of its processes would share them.
-                context.seed = self.seed ^ now_us.rotate_left(32);
-                let is_unique = self.process_seeds.borrow_mut().insert(context.seed ^ id_bits);
-                context.process_seed = if is_unique { context.seed ^ id_bits } else { hashed };
-            }
-            (_, true) => context.seed_model_process(),
-            (_, false) => {
-                context.seed = hashed;
-                context.process_seed = hashed;
-            }
+        if setup.counterexample {
+            context.seed_model_process();
+        } else {
+            context.process_seed = derive_seed([self.seed, context.id.into(), *starts]);
+            context.seed = if setup.start_time_seeds {
+                self.seed ^ now_us.rotate_left(32)
+            } else {
+                context.process_seed
+            };
         }
 
         if let Some(boot_seed) = setup.boot_seed

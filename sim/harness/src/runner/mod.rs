@@ -412,6 +412,7 @@ fn run_limited(
 
     let mut run = Run::of_plan(plan, keep_text);
     run.world_mut().attach_volumes(plan.cluster.boot_seed.unwrap_or(plan.seed));
+    run.world_mut().bound_healed_latency();
     let mut director = Director::new(plan, &mut run);
     if !plan.cluster.images.is_empty() {
         run.world_mut().fault_log.get_or_insert_default();

@@ -15,7 +15,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::{
     input::plan::{FileHashes, SavedRun},
     node::{adapter::Adapter, scenario::Plan},
-    platform::kernel::REVISION,
     record::host_reads::{HostReads, hash_of_names},
     run::Verdict,
     util::text::{count, one_line},
@@ -116,8 +115,8 @@ pub(crate) fn differences(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<String
         one_line(&saved.log_hash)
     )];
     lines.extend(changed_files(plan));
-    if plan.cluster.revision != REVISION {
-        lines.push("The simulated Linux has changed since the scenario's revision.".into());
+    if plan.cluster.is_migrated {
+        lines.push("The simulated Linux has changed since the scenario was saved.".into());
     }
     if lines.len() == 1 && changed_programs(plan).is_empty() {
         lines.push("No recorded file has changed; the scenario, the test's options, the processor or the simulator may have.".into());

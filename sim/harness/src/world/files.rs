@@ -32,8 +32,7 @@ impl<S: HasInvariants> World<S> {
                 epoch_us: self.setup.start_us(),
                 sync_us: self.setup.sync_us(),
                 is_strict: self.setup.has_strict_disks(),
-                has_write_back: self.setup.has_write_back(),
-                counts_holes: self.setup.counts_holes(),
+                has_write_back: !self.setup.has_strict_disks(),
                 keeps_text: self.log.keeps_text(),
             });
 

@@ -1,15 +1,17 @@
 //! The end of the faults that belong to the world rather than to an entry of the plan.
 
-use crate::{
-    input::scenario::Setup as _,
-    world::{cluster::World, invariant::HasInvariants},
-};
+use crate::world::{cluster::World, invariant::HasInvariants};
 
 impl<S: HasInvariants> World<S> {
+    /// Lets no message take longer than its link's latency once the faults have healed. Otherwise links keep their rate of
+    /// reordering.
+    pub(crate) fn bound_healed_latency(&mut self) {
+        self.network.bounds_healed_latency = true;
+    }
+
     /// Ends all network and disk faults.
     pub(crate) fn heal(&mut self) {
         self.network.heal();
-        self.network.bounds_latency = self.setup.bounds_healed_latency();
         self.stale = None;
         self.heal_kernels();
 

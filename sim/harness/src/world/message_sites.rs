@@ -78,8 +78,8 @@ fn wording(start: &[u8]) -> u64 {
     words.fold(0, |hash, word| FxBuildHasher.hash_one((hash, word)))
 }
 
-/// Returns the site of a segment in a scenario up to revision 4.
-pub(super) fn earlier_site(segment: &SegmentSummary) -> CodeSite {
+/// Returns the site of a segment in a scenario with `literal_sites`.
+pub(super) fn literal_site(segment: &SegmentSummary) -> CodeSite {
     let start = segment.start.bytes();
     let words = start[..start.len().min(START_BYTES)].split(|byte| !byte.is_ascii_alphanumeric());
     let words =

@@ -51,8 +51,8 @@ pub struct SimNetwork {
     long_tails: u32,
     /// Whether the network has healed, after which no message is lost.
     is_healed: bool,
-    /// Whether no message takes longer than its link's latency.
-    pub(super) bounds_latency: bool,
+    /// Whether no message takes longer than its link's latency after that.
+    pub(super) bounds_healed_latency: bool,
     /// Whether the audit has begun, after which requests must succeed.
     is_audited: bool,
     random: Random,
@@ -73,7 +73,7 @@ impl SimNetwork {
             extra_rates: ExtraRates::default(),
             long_tails: 0,
             is_healed: false,
-            bounds_latency: false,
+            bounds_healed_latency: false,
             is_audited: false,
             random,
             schedule: Schedule::new(spec.schedule.as_deref()),
@@ -177,7 +177,7 @@ impl SimNetwork {
     /// Decides the fate of the next message on a link.
     pub fn fate(&mut self, from: u32, to: u32) -> Fate {
         let fate = self.unbounded_fate(from, to);
-        if !self.bounds_latency {
+        if !(self.is_healed && self.bounds_healed_latency) {
             return fate;
         }
 
@@ -189,7 +189,7 @@ impl SimNetwork {
         }
     }
 
-    /// Decides a fate without regard to `bounds_latency`.
+    /// Decides a fate without regard to `bounds_healed_latency`.
     fn unbounded_fate(&mut self, from: u32, to: u32) -> Fate {
         let separates = |island: &Vec<u32>| island.contains(&from) != island.contains(&to);
         let is_cut = self.cuts.contains_key(&(from, to)) || self.islands.iter().any(separates);

@@ -45,6 +45,8 @@ pub(crate) struct PassRecord {
 pub(crate) struct Sites {
     /// The time at which the load ends, while sites are watched, as they are during the load of programs.
     pub(crate) watched_until_us: Option<u64>,
+    /// Whether the number of a site depends on each word without a digit.
+    pub(crate) are_literal: bool,
     pub(super) armed: Vec<SiteFault>,
     pub(super) messages: MessageSites,
     pub(crate) passed: BTreeMap<Pass, PassRecord>,

@@ -14,7 +14,6 @@ use crate::{
         fault::FaultKind,
         fault_table::FaultName,
         plan::{CodeSite, Meanwhile, PlannedFault, SiteEffect, SiteFault, ThreadSites},
-        scenario::Setup as _,
     },
     record::tally::Topic,
 };
@@ -54,7 +53,7 @@ impl<S: HasInvariants> World<S> {
                 | SiteEffect::Stall => None,
             });
             if let Some(volume) = self.volume(node) {
-                volume.watch_sites(crashes.collect(), self.setup.has_normalized_sites());
+                volume.watch_sites(crashes.collect(), self.sites.are_literal);
             }
 
             let stall = |fault: &SiteFault| {
@@ -110,10 +109,8 @@ impl<S: HasInvariants> World<S> {
             if segment.is_none_or(|segment| !segment.is_control) {
                 let site = match &segment {
                     None => CodeSite::Send(0),
-                    Some(segment) if self.setup.has_normalized_sites() => {
-                        self.sites.messages.pass(node, *to, segment)
-                    }
-                    Some(segment) => message_sites::earlier_site(segment),
+                    Some(segment) if self.sites.are_literal => message_sites::literal_site(segment),
+                    Some(segment) => self.sites.messages.pass(node, *to, segment),
                 };
                 sites.push((site, Some(*to)));
                 sites.extend(

@@ -64,3 +64,14 @@ fn scenario_of_revision_2_still_fails() {
     assert_eq!(failure.violation.property, "duplicate id");
     sim(directory.path()).replay(&scenario).expect("the correct dispenser passes");
 }
+
+#[test]
+fn scenario_of_a_later_revision_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let sample = std::fs::read_to_string(super::stored("e91573da/duplicate-ticket.ron")).unwrap();
+    let scenario = directory.path().join("later.ron");
+    std::fs::write(&scenario, sample.replace("revision: 2", "revision: 6")).unwrap();
+
+    let error = sim(directory.path()).replay(&scenario).unwrap_err().to_string();
+    assert!(error.contains("cluster.revision is 6"), "{error}");
+}

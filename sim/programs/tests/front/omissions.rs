@@ -293,7 +293,7 @@ fn futile_steps_requests_and_crashes_of_reliable_roles_are_errors() {
 }
 
 #[test]
-fn changed_library_precedes_its_directory_and_the_revision() {
+fn changed_library_precedes_its_directory() {
     let test = "role = [{ name = 'node' }]\nbudget.shrink_runs = 0\n\
                 check = [{ name = 'fixed', within = '1ms', command = ['sh', '-c', '. {here}/lib/*.sh'] }]";
     let Some(directory) = Directory::with_test(test) else { return };

@@ -62,7 +62,7 @@ impl Scenario {
         cluster: (
             nodes: {nodes},
             roles: [{roles}],
-            revision: 2,
+            revision: 5,
             ordered_disks: true,
             sync_us: (100, 100),
             client_timeout_us: 1000000,

@@ -23,24 +23,23 @@ struct Experiment {
     case: &'static str,
     fault: &'static [&'static str],
     at_seconds: u64,
-    revision: u32,
     is_strict: bool,
 }
 
 impl Experiment {
     fn of(case: &'static str) -> Self {
-        Self { case, fault: POWER_FAILURE, at_seconds: 2, revision: 2, is_strict: false }
+        Self { case, fault: POWER_FAILURE, at_seconds: 2, is_strict: false }
     }
 
     fn scenario(self, seed: u64) -> String {
-        let Self { revision, at_seconds, .. } = self;
+        let Self { at_seconds, .. } = self;
         let is_ordered = !self.is_strict;
         let fault = |(at_us, kind)| format!("(at_us: {at_us}, for_us: 2000000, kind: {kind}),");
         let faults: String = (at_seconds * 1_000_000..).zip(self.fault).map(fault).collect();
 
         format!(
             r#"(version: 2, scenario: (version: 1, seed: {seed},
-              cluster: (nodes: 1, roles: [(name: "node", nodes: 1, spares: 0)], revision: {revision},
+              cluster: (nodes: 1, roles: [(name: "node", nodes: 1, spares: 0)], revision: 5,
                 ordered_disks: {is_ordered}, sync_us: (100, 1000), client_timeout_us: 1000000),
               network: (usual: (latency_us: (100, 500), loss: 0, duplicate: 0, reorder: 0), links: []),
               operations: [], faults: [], heal_at_ms: 100000, converge_within_ms: 1000),
@@ -50,23 +49,19 @@ impl Experiment {
 
     /// Returns the case's conclusion, and a directory whose `files/node` is the node's disk.
     fn run(self, seed: u64) -> (bool, TempDir) {
-        self.replay(&self.scenario(seed), seed)
-    }
-
-    fn replay(self, scenario: &str, first_sequence: u64) -> (bool, TempDir) {
         let test = format!(
             r#"workload.name = "register"
             client.resp = {{ port = 1, requests = {{ read = ["R"], write = ["W", "{{value}}"] }} }}
             [[role]]
             name = "node"
             command = [{:?}, "{}", "simulated"]
-            environment = {{ FIRST = "{first_sequence}", COUNT = "{SEQUENCES_PER_RUN}" }}"#,
+            environment = {{ FIRST = "{seed}", COUNT = "{SEQUENCES_PER_RUN}" }}"#,
             executable(),
             self.case
         );
         let directory = TempDir::new().unwrap();
         fs::write(directory.path().join("test.toml"), test).unwrap();
-        fs::write(directory.path().join("run.ron"), scenario).unwrap();
+        fs::write(directory.path().join("run.ron"), self.scenario(seed)).unwrap();
 
         // The exit of the program ends the run, and the violation has its last output.
         let mut replay = Command::new(env!("CARGO_BIN_EXE_orrery-sim"));
@@ -101,14 +96,10 @@ fn write_back_makes_an_old_write_durable() {
 }
 
 #[test]
-fn write_back_is_absent_from_strict_disks_and_earlier_revisions() {
+fn write_back_is_absent_from_strict_disks() {
     require_support!();
     let late = Experiment { at_seconds: 90, ..Experiment::of("write_survives") };
     assert!(Experiment { is_strict: true, ..late }.holds().contains(&false));
-
-    let sample = include_str!("revision-2.ron");
-    assert!(late.replay(sample, 0).0);
-    assert!(!late.replay(&sample.replace("revision: 2", "revision: 1"), 0).0);
 }
 
 #[test]
@@ -124,7 +115,6 @@ fn rename_over_a_file_is_atomic_unless_the_disk_is_strict() {
     require_support!();
     let replacement = Experiment::of("replaced_file_is_old_or_new");
     assert_eq!(replacement.holds(), ALWAYS);
-    assert_eq!(Experiment { revision: 1, ..replacement }.holds(), SOMETIMES);
     assert_eq!(Experiment { is_strict: true, ..replacement }.holds(), SOMETIMES);
 }
 

@@ -130,7 +130,7 @@ fn story_of_silent_server(without_keepalive: bool) -> String {
     let scenario = format!(
         r#"(version: 2, scenario: (version: 1, seed: 0,
             cluster: (nodes: 2, roles: [(name: "server", nodes: 1, spares: 0), (name: "client", nodes: 1, spares: 0)],
-                revision: 1, without_keepalive: {without_keepalive}, sync_us: (100, 1000), client_timeout_us: 1000000),
+                revision: 5, without_keepalive: {without_keepalive}, sync_us: (100, 1000), client_timeout_us: 1000000),
             network: (usual: (latency_us: (100, 500), loss: 0, duplicate: 0, reorder: 0), links: []),
             operations: [], faults: [], heal_at_ms: 60000, converge_within_ms: 1000),
             extension: (faults: [(at_us: 1000000, for_us: 58000000, kind: Basic(Crash([1])))]))"#

@@ -57,7 +57,6 @@ fn empty_volume(seed: u64) -> Volume {
         sync_us: (1, 1),
         is_strict: false,
         has_write_back: true,
-        counts_holes: false,
         keeps_text: false,
     })
 }

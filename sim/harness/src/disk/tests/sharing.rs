@@ -21,7 +21,6 @@ fn two_nodes(seed: u64) -> [Node; 2] {
             sync_us: (1, 1),
             is_strict: false,
             has_write_back: true,
-            counts_holes: false,
             keeps_text: true,
         });
         disk.install("own", &[]).unwrap();

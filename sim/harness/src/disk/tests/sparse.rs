@@ -1,7 +1,5 @@
 //! Sparse bytes, compared with a plain vector, and what holes cost in a tree.
 
-use std::io::ErrorKind;
-
 use super::random;
 use crate::disk::{quota::Quota, sparse::SparseBytes, status::InodeKind, tree::Tree};
 
@@ -55,23 +53,18 @@ fn sparse_bytes_match_a_vector() {
 }
 
 #[test]
-fn holes_count_only_in_earlier_revisions() {
-    for (counts_holes, expected) in [(true, Err(ErrorKind::QuotaExceeded)), (false, Ok(()))] {
-        let mut tree = Tree::new();
-        tree.set_quota(Quota::default(), counts_holes);
-
-        let preallocated = ["a", "b", "c"].into_iter().try_for_each(|name| {
-            let id = tree.create(name, InodeKind::File, 0)?;
-            tree.write(id, 200 << 20, &[0])
-        });
-        assert_eq!(preallocated.map_err(|error| error.kind()), expected);
+fn holes_do_not_count_toward_the_quota() {
+    let mut tree = Tree::new();
+    for name in ["a", "b", "c"] {
+        let id = tree.create(name, InodeKind::File, 0).unwrap();
+        tree.write(id, 200 << 20, &[0]).unwrap();
     }
 }
 
 #[test]
 fn corruption_misses_holes() {
     let mut tree = Tree::new();
-    tree.set_quota(Quota::of_guest(1 << 20, "/data"), false);
+    tree.set_quota(Quota::of_guest(1 << 20, "/data"));
     let id = tree.create("sparse", InodeKind::File, 0).unwrap();
     tree.write(id, 1 << 40, &[0]).unwrap();
     tree.disk.sync(id).unwrap();
@@ -87,7 +80,7 @@ fn power_failure_leaves_any_length_of_a_huge_file() {
     const END: usize = 1 << 40;
     let surviving_length = |seed| {
         let mut tree = Tree::new();
-        tree.set_quota(Quota::of_guest(1 << 20, "/data"), false);
+        tree.set_quota(Quota::of_guest(1 << 20, "/data"));
         let id = tree.create("sparse", InodeKind::File, 0).unwrap();
         tree.disk.names.sync();
         tree.write(id, END as u64 - 1, &[1]).unwrap();

@@ -134,31 +134,6 @@ pub trait Setup: Clone + Debug + PartialEq + Serialize + DeserializeOwned {
         START_US
     }
 
-    /// Returns whether no message takes longer than its link's latency once the faults have healed. Otherwise links keep
-    /// their rate of reordering.
-    #[doc(hidden)]
-    fn bounds_healed_latency(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the nodes' disks make changes durable by themselves, as ext4 does.
-    #[doc(hidden)]
-    fn has_write_back(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the holes in the nodes' files count as data: for the limit on that, and as places of corruption.
-    #[doc(hidden)]
-    fn counts_holes(&self) -> bool {
-        true
-    }
-
-    /// Returns whether the numbers of sites ignore temporary names, ids, and the content of long messages.
-    #[doc(hidden)]
-    fn has_normalized_sites(&self) -> bool {
-        false
-    }
-
     /// Returns whether the nodes' files promise only what POSIX does, and not what ext4 adds.
     #[doc(hidden)]
     fn has_strict_disks(&self) -> bool {

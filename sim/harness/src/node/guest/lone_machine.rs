@@ -59,7 +59,6 @@ impl LoneMachine {
             sync_us: SYNC_US,
             is_strict: false,
             has_write_back: true,
-            counts_holes: false,
             keeps_text: false,
         });
 

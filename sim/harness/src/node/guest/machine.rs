@@ -23,7 +23,6 @@ use crate::{
     },
     platform::{
         exports::Exports,
-        kernel::FIRST_NORMALIZED_REVISION,
         prefix_cache::{CacheScope, PrefixCache},
         topology::NodeId,
     },
@@ -310,11 +309,11 @@ impl Machine<'_> {
 
     /// Reports a line that this step has logged, so that faults can wait for the statement that writes such lines.
     pub fn mark_line(&mut self, line: &str) {
-        let shape: String = if self.context.platform.revision >= FIRST_NORMALIZED_REVISION {
-            constant_words(line).collect()
-        } else {
+        let shape: String = if self.context.has_literal_sites {
             let words = line.split(|letter: char| !letter.is_ascii_alphanumeric());
             words.filter(|word| !has_digit(word)).collect()
+        } else {
+            constant_words(line).collect()
         };
         self.mark(xxh3_64(shape.as_bytes()));
     }

@@ -62,11 +62,10 @@ impl<S: Service> Async<S> {
         } else {
             self.instance.step(io.uptime(), event)
         };
-        let has_loopback = io.context.platform.revision > 0;
 
         for effect in effects {
             match effect {
-                Effect::Send(to, Payload::Segment(segment)) if has_loopback && to == io.id() => {
+                Effect::Send(to, Payload::Segment(segment)) if to == io.id() => {
                     self.loopback.send(io.uptime(), segment);
                 }
                 effect => effect.apply(io),

@@ -67,9 +67,9 @@ impl Stream {
     }
 
     /// Returns the error of a write, if the stream takes no more bytes.
-    fn write_error(&self, connection: &mut Connection, revision: u32) -> Option<io::Error> {
+    fn write_error(&self, connection: &mut Connection) -> Option<io::Error> {
         let broken_pipe = |message| Some(io::Error::new(ErrorKind::BrokenPipe, message));
-        let error = connection.error.filter(|_| revision > 0 || connection.is_writable());
+        let error = connection.error;
 
         match error {
             Some(error) if connection.take_error().is_some() => Some(self.failure(error)),
@@ -86,10 +86,6 @@ pub(super) fn poll_cooperatively<T>(
     context: &mut Context<'_>,
     operation: impl FnOnce(&mut SocketTable, &Context<'_>) -> Poll<io::Result<T>>,
 ) -> Poll<io::Result<T>> {
-    if sockets.lock().platform.revision == 0 {
-        return operation(&mut sockets.lock(), context);
-    }
-
     let budget = ready!(poll_proceed(context));
     let result = ready!(operation(&mut sockets.lock(), context));
     budget.made_progress();
@@ -155,10 +151,9 @@ impl Stream {
                 return Poll::Pending;
             }
 
-            let revision = table.platform.revision;
             let length = table.write_length(bytes.len());
             let connection = table.connection(self.key)?;
-            if let Some(error) = self.write_error(connection, revision) {
+            if let Some(error) = self.write_error(connection) {
                 return Poll::Ready(Err(error));
             }
 

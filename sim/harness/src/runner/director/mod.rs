@@ -116,6 +116,7 @@ impl<'a> Director<'a> {
 
         let world = run.world_mut();
         world.fault_log = checks.tasks().any(|task| task.reads_run).then(FaultLog::default);
+        world.sites.are_literal = plan.cluster.literal_sites;
         if let Some(boot_seed) = plan.cluster.boot_seed {
             world.begin_shared_boot(boot_seed, plan.network.usual);
         }

@@ -283,7 +283,6 @@ fn date_that_would_have_no_effect_is_refused() {
     let Some(directory) = with_test() else { return };
     let sample = include_str!("revision-4.ron");
     for (from, to, error) in [
-        ("revision: 4", "revision: 3", "needs a revision of at least 4"),
         (r#"date: Some("2028-02-29"),"#, "", "needs a date"),
         ("86398000250", "86400000000", "must be from 0 to 86399999999"),
     ] {

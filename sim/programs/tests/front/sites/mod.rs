@@ -36,3 +36,16 @@ fn stored_scenarios_of_revisions_4_and_5_reach_all_their_sites() {
         assert_eq!(kills, sample.matches("AtSite").count(), "{sample}");
     }
 }
+
+#[test]
+fn sites_of_revision_4_need_the_setting_literal_sites() {
+    let Some(directory) = reporter() else { return };
+    let sample = include_str!("revision-4.ron");
+
+    // Under the current numbering the faults find no site, which is no pass.
+    directory.write("saved.ron", sample.replace("revision: 4", "revision: 5"));
+    directory.run("replay test.toml saved.ron").exits_with(2);
+
+    directory.edit("saved.ron", "revision: 5", "revision: 5, literal_sites: true");
+    directory.run("replay test.toml saved.ron").exits_with(0);
+}

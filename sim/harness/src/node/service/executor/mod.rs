@@ -209,7 +209,7 @@ impl Executor {
         if ambient::is_active() {
             // The runtime's clock has begun at the node's, so it agrees with std's.
             executor.skip(CLOCK_LEAD);
-        } else if platform.revision > 0 {
+        } else {
             // A runtime's clock begins at the real time. With the time of the run added, the instants of different nodes
             // differ only by the real time between their starts.
             let started = Duration::from_millis(platform.started.as_millis() as u64);

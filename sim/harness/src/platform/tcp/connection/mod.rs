@@ -132,8 +132,6 @@ pub(crate) struct Connection {
     owes_ack: bool,
     /// The time of the last segment from the peer, from which the timeout counts.
     received_at: Duration,
-    /// The last time at which an end with timeouts of its own was idle. Its wait for a response counts from then.
-    idle_at: Duration,
     /// The time of the last transmission that requests a response. `None` makes the next one due at once.
     requested_at: Option<Duration>,
     /// The time since which it has waited for the peer without progress, and the retransmissions since then.
@@ -174,7 +172,6 @@ impl Connection {
 
         self.options = options;
         self.is_polled = true;
-        self.note_idleness(now);
     }
 
     /// Buffers as many bytes as the window allows, and returns their number.
@@ -209,7 +206,7 @@ impl Connection {
     pub(crate) fn take_error(&mut self) -> Option<StreamError> {
         let error = self.error?;
         let is_reported = std::mem::replace(&mut self.is_error_reported, true);
-        (self.platform.revision == 0 || !is_reported && !self.has_ended).then_some(error)
+        (!is_reported && !self.has_ended).then_some(error)
     }
 
     pub(crate) fn has_unreported_error(&self) -> bool {
@@ -262,10 +259,7 @@ impl Connection {
     /// Closes the stream with a reset.
     pub(crate) fn abort(&mut self) {
         self.is_orphan = true;
-        self.shut_down();
-        if self.platform.revision > 0 {
-            self.write_state = WriteState::Aborting;
-        }
+        self.write_state = WriteState::Aborting;
     }
 
     /// Closes the stream of a process that dies, and makes all that the peer lacks due at once.
@@ -305,11 +299,7 @@ impl Connection {
 
         let ack = match body {
             // The response to an earlier attempt to connect.
-            Body::Reset(ResetCause::Refused)
-                if self.phase != Phase::Connecting && self.platform.revision > 0 =>
-            {
-                return;
-            }
+            Body::Reset(ResetCause::Refused) if self.phase != Phase::Connecting => return,
             Body::Reset(cause) => return self.fail(StreamError::Reset(cause), wakers),
             Body::Accept if self.phase == Phase::Connecting => {
                 self.phase = Phase::Accepted;

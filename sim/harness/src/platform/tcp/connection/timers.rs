@@ -23,7 +23,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(120);
 /// The time that the 15 retries of `tcp_retries2` take, and the 8 of a stream that its process has closed.
 const TIMEOUT: Duration = Duration::from_millis(924_600);
 const ORPHAN_TIMEOUT: Duration = Duration::from_millis(102_200);
-/// The timeout that replaces both on a platform that asks for it, and up to revision 2. It comes without backoff.
+/// The timeout that replaces both on a platform that asks for it. It comes without backoff.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The silence after which an idle end probes its peer. Probes detect a crash, and repair a lost window update.
@@ -37,7 +37,6 @@ fn backoff(first: Duration, retries: u32) -> Duration {
 impl Connection {
     /// Moves the clock, and fails the stream if the peer has been silent for too long.
     pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
-        self.note_idleness(now);
         if !self.awaits_ack() && !self.awaits_space() {
             self.note_progress(now);
         }
@@ -46,7 +45,7 @@ impl Connection {
             // No response is expected, so the silence does not count toward the timeout.
             self.received_at = now;
         } else if self.error.is_none() && now >= self.timeout_at() {
-            let is_early = self.has_short_timeout();
+            let is_early = self.platform.has_short_timeout;
             self.fail(
                 if is_early { StreamError::TimedOutEarly } else { StreamError::TimedOut },
                 wakers,
@@ -61,9 +60,7 @@ impl Connection {
 
     /// Returns whether a user timeout runs for bytes beyond the peer's buffer. Linux would still hold those at the sender.
     fn awaits_space(&self) -> bool {
-        self.platform.has_linux_timers()
-            && self.options.user_timeout.is_some()
-            && self.sent > self.peer_read + BUFFER_BYTES
+        self.options.user_timeout.is_some() && self.sent > self.peer_read + BUFFER_BYTES
     }
 
     /// Returns whether this end waits for neither an acknowledgement nor space.
@@ -85,13 +82,6 @@ impl Connection {
         self.retries = 0;
     }
 
-    pub(super) fn note_idleness(&mut self, now: Duration) {
-        let has_timeouts = self.options.keepalive.is_some() || self.options.user_timeout.is_some();
-        if has_timeouts && self.is_idle() {
-            self.idle_at = now;
-        }
-    }
-
     /// Returns whether the simulation's keepalive applies. A peer that has closed would respond with a reset, which a program
     /// would not see on Linux.
     fn has_default_probes(&self) -> bool {
@@ -103,13 +93,9 @@ impl Connection {
         !self.has_default_probes() && self.options.keepalive.is_none() && self.is_idle()
     }
 
-    fn has_short_timeout(&self) -> bool {
-        self.platform.has_short_timeout || !self.platform.has_linux_timers()
-    }
-
     /// Returns the timeout of a stream that sets none.
     fn default_timeout(&self) -> Duration {
-        if self.has_short_timeout() {
+        if self.platform.has_short_timeout {
             SHORT_TIMEOUT
         } else if self.is_orphan {
             ORPHAN_TIMEOUT
@@ -133,9 +119,7 @@ impl Connection {
             };
         }
 
-        if !self.platform.has_linux_timers() {
-            self.received_at.max(self.idle_at).saturating_add(timeout)
-        } else if self.phase == Phase::Connecting {
+        if self.phase == Phase::Connecting {
             let intervals =
                 (0..=syn_retries).map(|retry| backoff(HANDSHAKE_INTERVAL, retry.into()));
             self.waiting_since + timeout.min(intervals.sum())
@@ -162,7 +146,7 @@ impl Connection {
         }
 
         let interval = match self.phase {
-            _ if !has_backoff || self.has_short_timeout() => RETRANSMIT_INTERVAL,
+            _ if !has_backoff || self.platform.has_short_timeout => RETRANSMIT_INTERVAL,
             Phase::Connecting => backoff(HANDSHAKE_INTERVAL, self.retries),
             Phase::Accepted | Phase::Established => backoff(RETRANSMIT_INTERVAL, self.retries),
         };

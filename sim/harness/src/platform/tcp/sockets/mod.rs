@@ -224,7 +224,7 @@ impl SocketTable {
     /// Returns whether the kernel has sockets to serve while its process is paused.
     pub(crate) fn has_live_kernel(&self) -> bool {
         let has_ports = !self.listeners.is_empty() || !self.udp.ports.is_empty();
-        self.platform.has_linux_timers() && (self.has_streams || has_ports)
+        self.has_streams || has_ports
     }
 
     pub(crate) fn check_alive(&self) -> io::Result<()> {
@@ -396,7 +396,7 @@ impl SocketTable {
     }
 
     fn has_backoff(&self) -> bool {
-        self.platform.has_linux_timers() && !self.is_healed
+        !self.is_healed
     }
 
     /// Sends what is due, and returns when to call this again.

@@ -73,6 +73,6 @@ fn replay_explores_on_the_date_of_its_scenario() {
         1,
         &format!("Connect({PORT})"),
     );
-    directory.write("scenario.ron", of_web(&scenario).replace("revision: 2", "revision: 4"));
+    directory.write("scenario.ron", of_web(&scenario));
     run(&directory, REPLAY).assert_passes_with("all properties held");
 }
