@@ -69,6 +69,17 @@
 //! | Let a coverage-guided fuzzer choose the runs | `Sim::fuzz`, with the feature `fuzz` |
 //! | Monitor every message and journal entry, or build another engine | [`low_level`] |
 //!
+//! # Building on the harness
+//!
+//! A test needs none of these modules, and they may change in any release.
+//!
+//! | To build | Use |
+//! | --- | --- |
+//! | Another kind of node | [`guest`] |
+//! | A command line | [`arguments`], [`interrupt`], [`sharding`], and a [`Conclusion`] for its exit code |
+//! | A runner of your own | [`watchdog`] |
+//! | Replacements for the C library's clocks | [`ambient`] |
+//!
 //! # Cargo features
 //!
 //! | Feature | Adds |
@@ -121,19 +132,17 @@ pub use self::{
         role::{Role, Roles},
         summary::Summary,
     },
-    util::{ambient::Hooks, random::Random},
+    util::{ambient::Hooks, conclusion::Conclusion, random::Random},
 };
 
-/// The interface to the crate `hooks`.
-#[doc(hidden)]
+/// The clocks and the randomness of a run with [`Hooks`], which the crate `hooks` returns in place of the C library's.
 pub mod ambient {
     pub use crate::util::ambient::{
         Escape, is_active, monotonic_clock, random_bytes, report, wall_clock,
     };
 }
 
-/// The arguments that `orrery-sim` and `cargo sim` share with [`Sim::main`].
-#[doc(hidden)]
+/// The arguments of [`Sim::main`], for a command line that embeds them in its own.
 pub mod arguments {
     pub use crate::{
         sim::arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs, story_time},
@@ -141,37 +150,22 @@ pub mod arguments {
     };
 }
 
-/// The rule by which a command decides its verdict.
-#[doc(hidden)]
-pub mod conclusion {
-    pub use crate::util::conclusion::Conclusion;
-}
-
-/// The interface to the crate `programs`.
-#[doc(hidden)]
+/// The interface on which the crate `programs` builds its kind of node.
+///
+/// A [`Guest`](guest::Guest) is code that the harness runs after each event of its machine, and that never waits. Its
+/// [`Machine`](guest::Machine) offers the same files, TCP and UDP that a service has, through calls that return at once.
 pub mod guest {
     pub use crate::node::guest::*;
 }
 
-/// The signals that interrupt a command, for `orrery-sim` and `cargo sim`.
-#[doc(hidden)]
+/// SIGINT and SIGTERM, which request that a command end in good order.
 pub mod interrupt {
     pub use crate::util::interrupt::{
         DebuggerGuard, Signal, SignalGuard, catch_signals, received, yield_to_debugger,
     };
 }
 
-/// The check and the report of a recorded history, for the crate `programs`.
-#[doc(hidden)]
-pub mod recorded {
-    pub use crate::{
-        check::linearizability::{entry::Words, search::Limits},
-        story::timeline::history::{Described, Excerpt, excerpt_html, html},
-    };
-}
-
-/// Shards that continue, and the failures of their merge, for `cargo sim`.
-#[doc(hidden)]
+/// The run of a [shard](low_level::shard) that another process may continue, and the distinct failures of a merge.
 pub mod sharding {
     pub use crate::explore::{
         distinct::distinct_failures,
@@ -179,8 +173,7 @@ pub mod sharding {
     };
 }
 
-/// The parts of a watchdog, for the crates `sim` and `model`.
-#[doc(hidden)]
+/// The parts of a watchdog, which detects a step that never returns. Its owner sets the limits and the response.
 pub mod watchdog {
     pub use crate::util::watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist};
 }

@@ -17,8 +17,8 @@
 //! first applies a load under [`fault`]s. Then all faults heal: messages are delivered again, although links keep their
 //! base latency. The cluster must converge within the scenario's time limit, and then serve the final requests.
 
-// These are layers of the crate, so their sources lie beside the other layers. A public module is documented where it is
-// declared.
+// These are layers of the crate, so their sources lie beside the other layers. They are declared here because a private
+// module cannot be re-exported, and a glob would lose its documentation.
 #[path = "disk/mod.rs"]
 pub mod disk;
 #[path = "register.rs"]
@@ -33,13 +33,13 @@ pub mod world;
 #[cfg(feature = "fuzz")]
 pub use crate::explore::fuzz;
 pub use crate::{
-    check::{monitor, order, spec, violation},
+    check::{monitor, order},
     events::{annotation, log, trace},
     explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
     record::{history, tally},
-    util::{directory::ignore_pages, panics, random, text},
+    util::{directory::ignore_pages, panics, text},
 };
 
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.

@@ -50,7 +50,6 @@
 //! a race that needs weak memory is not explored. It is
 //! not a sandbox for hostile programs.
 
-#[doc(hidden)]
 pub mod cli;
 mod config;
 pub mod exec;
@@ -75,7 +74,8 @@ pub use self::{
 };
 
 /// The fuzz targets of the readers of users' input.
-#[doc(hidden)]
+///
+/// Each takes any bytes, and panics if its reader does, or if a control character of the input reaches a message.
 pub mod fuzz {
     pub use crate::cli::fuzz::{history, image, junit_report, reply, test_file};
 }

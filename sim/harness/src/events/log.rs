@@ -280,7 +280,7 @@ impl<S: System> Log<S> {
     }
 
     /// Returns whether the log keeps its text and the story events.
-    pub fn keeps_text(&self) -> bool {
+    pub(crate) fn keeps_text(&self) -> bool {
         self.text.is_some()
     }
 
@@ -295,7 +295,7 @@ impl<S: System> Log<S> {
     }
 
     /// Returns the log's text and the story events, if they were kept.
-    pub fn into_text(self) -> (Option<String>, StoryEvents<S>) {
+    pub(crate) fn into_text(self) -> (Option<String>, StoryEvents<S>) {
         (self.text, self.story_events)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A system under test is a cluster of state machines. Each implements [`Node`]: it takes one [`Input`] at a time, and
 //! acts only through its [`Io`]. So the harness decides every delay, loss and crash, and can repeat a run exactly. One
-//! implementation runs under [`Sim`], which samples runs from seeds, and under `Model`, which explores
+//! implementation runs under [`Sim`](crate::Sim), which samples runs from seeds, and under `Model`, which explores
 //! every order of events in a small cluster.
 //!
 //! | To | See |

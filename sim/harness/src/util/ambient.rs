@@ -26,12 +26,16 @@ impl Hooks {
 
 /// A use of the real machine by a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Escape {
+    /// It has changed the file at this path.
     FileChange(String),
+    /// It has read the file at this path.
     FileRead(String),
+    /// It has opened a socket.
     Socket,
+    /// It has started a thread.
     Thread,
+    /// It has started a process.
     Process,
 }
 
@@ -64,21 +68,18 @@ fn update<T>(change: impl FnOnce(&mut Ambient) -> T) -> Option<T> {
 }
 
 /// Returns the wall clock of the current node, as the time since the Unix epoch, or `None` outside a run with hooks.
-#[doc(hidden)]
 #[inline]
 pub fn wall_clock() -> Option<Duration> {
     Some(AMBIENT.get()?.wall)
 }
 
 /// Like [`wall_clock`], for the monotonic clock.
-#[doc(hidden)]
 #[inline]
 pub fn monotonic_clock() -> Option<Duration> {
     Some(MONOTONIC_ORIGIN + AMBIENT.get()?.monotonic)
 }
 
 /// Returns the next random bytes of the run, or `None` outside a run with hooks.
-#[doc(hidden)]
 pub fn random_bytes() -> Option<[u8; 8]> {
     update(|ambient| {
         ambient.draws += 1;
@@ -87,14 +88,12 @@ pub fn random_bytes() -> Option<[u8; 8]> {
 }
 
 /// Returns whether this thread is in a run with hooks.
-#[doc(hidden)]
 #[inline]
 pub fn is_active() -> bool {
     AMBIENT.get().is_some()
 }
 
 /// Records a use of the real machine, if a node's code is making it.
-#[doc(hidden)]
 pub fn report(escape: impl FnOnce() -> Option<Escape>) {
     if AMBIENT.get().is_some_and(|ambient| ambient.is_in_node) {
         record_escapes(escape());

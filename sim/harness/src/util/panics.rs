@@ -14,7 +14,7 @@ use std::{
 use super::abort::block_before_abort;
 
 /// Extracts the message from a panic payload.
-pub fn panic_text(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
     text.unwrap_or_else(|| "without a message".into())

@@ -123,7 +123,7 @@ impl SimNetwork {
     }
 
     /// Adds `by_us`, which may be negative, to the latency of messages to and from a node.
-    pub fn slow_down(&mut self, node: u32, by_us: i64) {
+    pub(crate) fn slow_down(&mut self, node: u32, by_us: i64) {
         let slow = self.slow.entry(node).or_default();
         *slow = slow.saturating_add_signed(by_us);
         if *slow == 0 {
@@ -141,7 +141,7 @@ impl SimNetwork {
     }
 
     /// Adds (`on`) or removes one long-tail latency fault.
-    pub fn lengthen_tail(&mut self, on: bool) {
+    pub(crate) fn lengthen_tail(&mut self, on: bool) {
         self.long_tails = if on { self.long_tails + 1 } else { self.long_tails.saturating_sub(1) };
     }
 

@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use harness::{conclusion::Conclusion, low_level::text::print_stderr};
+use harness::{Conclusion, low_level::text::print_stderr};
 use serde_json::json;
 
 use super::arguments::Check;

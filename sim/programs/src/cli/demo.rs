@@ -3,7 +3,7 @@
 use std::{path::Path, process::ExitCode};
 
 use clap::ValueEnum as _;
-use harness::conclusion::Conclusion;
+use harness::Conclusion;
 
 use super::{
     arguments::{Example, Run},

@@ -3,7 +3,7 @@
 use std::{path::Path, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser as _};
-use harness::{arguments::Command as SimCommand, conclusion::Conclusion};
+use harness::{Conclusion, arguments::Command as SimCommand};
 
 use super::{
     arguments::{Cli, Command, Merge},

@@ -1,6 +1,4 @@
-//! The fuzz targets of the readers of users' input.
-//!
-//! Each takes any bytes, and panics if its reader does, or if a control character of the input reaches a message.
+//! The items of the public module [`fuzz`](crate::fuzz).
 
 use std::{path::Path, sync::LazyLock};
 
@@ -39,7 +37,7 @@ pub fn history(bytes: &[u8]) -> bool {
                 assert_is_text(&report.text("history"));
                 assert_eq!(
                     report.html("history").is_none(),
-                    report.conclusion() == harness::conclusion::Conclusion::Passed
+                    report.conclusion() == harness::Conclusion::Passed
                 );
                 has_verdict = true;
             }

@@ -1,4 +1,4 @@
-//! The program `orrery-sim`.
+//! The program `orrery-sim`, whose binary only calls [`main`].
 
 mod arguments;
 mod check;

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use harness::{Date, conclusion::Conclusion};
+use harness::{Conclusion, Date};
 
 /// The exit code for a command that the simulation has stopped, as `timeout` has it.
 const STOPPED: u8 = 124;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use harness::{
     Outcome, RecordedOperation,
-    recorded::{Described, Excerpt},
+    low_level::story::timeline::history::{Described, Excerpt},
     workload::Anomaly,
 };
 

@@ -1,13 +1,12 @@
 //! The verdict on a history, as text, JSON and a page.
 
 use harness::{
-    Outcome,
-    conclusion::Conclusion,
+    Conclusion, Outcome,
     low_level::{
         history::AUDITOR,
+        story::timeline::history::{Excerpt, excerpt_html},
         text::{count, ms},
     },
-    recorded::{self, Excerpt},
     workload::Anomaly,
 };
 use serde_json::{Value, json};
@@ -94,12 +93,7 @@ impl Report {
 
     /// Returns the page that draws the anomaly, if there is one.
     pub(crate) fn html(&self, name: &str) -> Option<String> {
-        Some(recorded::excerpt_html(
-            &self.excerpt,
-            self.operations,
-            self.anomaly.as_ref()?,
-            &self.text(name),
-        ))
+        Some(excerpt_html(&self.excerpt, self.operations, self.anomaly.as_ref()?, &self.text(name)))
     }
 
     pub(crate) fn json(&self) -> Value {

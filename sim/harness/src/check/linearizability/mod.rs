@@ -34,9 +34,12 @@ mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use self::entry::Entry;
 pub(crate) use self::entry::{Operation, StateMachine, Wording};
-use self::search::{Limits, Outcome, Search};
+use self::search::{Outcome, Search};
+pub use self::{
+    entry::{Entry, Words},
+    search::Limits,
+};
 use crate::check::spec::Spec;
 
 /// The default budget of [`check`], in search steps for each key.
@@ -79,7 +82,7 @@ pub enum Verdict {
 /// most one state, so the budget bounds both time and memory, and the verdict is the same on every machine. Explaining
 /// a violation takes at most three more budgets.
 pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
-    let words = entry::Words {
+    let words = Words {
         request: |request| format!("{request:?}"),
         response: |_, response| format!("{response:?}"),
     };
@@ -87,12 +90,11 @@ pub fn check<S: Spec>(history: &[Entry<'_, S>], budget: u64) -> Verdict {
 }
 
 /// Like [`check`], with the options that a recorded history needs.
-#[doc(hidden)]
 pub fn check_within<S: Spec>(
     initial: &S,
     history: &[Entry<'_, S>],
     limits: Limits,
-    words: &entry::Words<S>,
+    words: &Words<S>,
 ) -> Verdict {
     let operations: Vec<_> = history
         .iter()

@@ -204,7 +204,7 @@ impl Machine<'_> {
     }
 
     /// Returns whether the run keeps its text, so that descriptions are worth formatting.
-    pub fn keeps_text(&self) -> bool {
+    pub(crate) fn keeps_text(&self) -> bool {
         self.context.keeps_notes
     }
 

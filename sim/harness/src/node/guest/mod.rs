@@ -1,7 +1,4 @@
-//! The interface on which the crate `programs` builds its kind of node.
-//!
-//! A *guest* is code that the harness runs after each event of its machine, and that never waits. Its [`Machine`] offers the same
-//! files, TCP and UDP that a service has, through calls that return at once.
+//! The items of the public module [`guest`](crate::guest).
 
 mod lone_machine;
 mod machine;

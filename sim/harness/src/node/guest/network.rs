@@ -330,11 +330,6 @@ impl UdpSocket {
         self.port(|port| port.is_local = is_local);
     }
 
-    /// Sets the only sender that it accepts, with its port.
-    pub fn set_peer(&self, peer: Option<(NodeId, u16)>) {
-        self.port(|port| port.peer = peer);
-    }
-
     /// Returns the number of datagrams that wait.
     pub fn pending(&self) -> usize {
         self.port(|port| port.received.len())

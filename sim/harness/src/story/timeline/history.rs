@@ -43,13 +43,8 @@ type Operation = RecordedOperation<Described, String>;
 /// Some operations of a history, by their indices.
 pub type Excerpt = BTreeMap<usize, Operation>;
 
-/// Formats an anomaly that a check has found in `history` as an HTML page. The first line of `story` describes the
-/// history.
-pub fn html(history: &[Operation], anomaly: &Anomaly, story: &str) -> String {
-    excerpt_html(&history.iter().cloned().enumerate().collect(), history.len(), anomaly, story)
-}
-
-/// Formats the same page from an excerpt of a history of `length` operations.
+/// Formats an anomaly as an HTML page, from an excerpt of a history of `length` operations. The first line of `story`
+/// describes the history.
 pub fn excerpt_html(history: &Excerpt, length: usize, anomaly: &Anomaly, story: &str) -> String {
     let mut items = operations(history);
     for &index in &anomaly.operations {

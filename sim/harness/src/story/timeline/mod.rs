@@ -8,7 +8,7 @@ mod causes;
 mod cycle;
 mod entries;
 mod evidence;
-pub(crate) mod history;
+pub mod history;
 mod interruptions;
 mod item;
 mod logs;

@@ -7,7 +7,7 @@ mod verdict;
 
 use std::{cell::RefCell, io, process::ExitCode, rc::Rc};
 
-use harness::{Date, conclusion::Conclusion, low_level::text::count};
+use harness::{Conclusion, Date, low_level::text::count};
 
 use self::{
     failure::create_tagged_directory,

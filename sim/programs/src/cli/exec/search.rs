@@ -3,8 +3,7 @@
 use std::{ops::RangeInclusive, time::Instant};
 
 use harness::{
-    Date,
-    conclusion::Conclusion,
+    Conclusion, Date,
     interrupt::{self, Signal},
     low_level::text::count,
 };

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use harness::conclusion::Conclusion;
+use harness::Conclusion;
 
 use super::printer::remark;
 use crate::exec::{Ending, debugging::RecordedRun, suite::Suite, summary::Identity};

@@ -1,6 +1,6 @@
 //! The result as JUnit's XML. It has a failure or an error exactly if the exit code is not 0.
 
-use harness::conclusion::Conclusion;
+use harness::Conclusion;
 
 use super::{
     markup::{escaped, escaped_lines},

@@ -25,9 +25,7 @@ use std::{
 };
 
 use harness::{
-    Date,
-    conclusion::Conclusion,
-    interrupt,
+    Conclusion, Date, interrupt,
     low_level::{ignore_pages, shard::Shard},
 };
 

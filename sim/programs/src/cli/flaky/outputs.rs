@@ -3,8 +3,7 @@
 use std::{fs, path::Path};
 
 use harness::{
-    conclusion::Conclusion,
-    interrupt,
+    Conclusion, interrupt,
     low_level::{
         ignore_pages,
         text::{count, print_stderr},

@@ -1,6 +1,6 @@
 //! The result as one HTML file. It has no script, and all text passes through the functions of [`markup`](super::markup).
 
-use harness::conclusion::Conclusion;
+use harness::Conclusion;
 
 use super::{
     markup::{element, escaped_lines},

@@ -1,7 +1,7 @@
 //! The sentences that the screen, the page and JUnit share. Each is one line of bounded length, without control characters.
 
 use harness::{
-    conclusion::Conclusion,
+    Conclusion,
     low_level::text::{TIED, count, length, one_line},
 };
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use harness::{conclusion::Conclusion, interrupt, low_level::text::count};
+use harness::{Conclusion, interrupt, low_level::text::count};
 use serde::Serialize;
 
 use super::{outputs::Outputs, phrases, progress};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use harness::{conclusion::Conclusion, interrupt::Signal};
+use harness::{Conclusion, interrupt::Signal};
 
 use super::known::KnownTests;
 use crate::flaky::{Cause, Finding, Report, TestReport, Verdict};

@@ -2,8 +2,7 @@
 
 use harness::{
     Outcome, Spec,
-    linearizability::{Entry, Verdict, check_within},
-    recorded::{Limits, Words},
+    linearizability::{Entry, Limits, Verdict, Words, check_within},
     workload::Anomaly,
 };
 

@@ -2,8 +2,7 @@
 
 use harness::{
     Outcome, Random, RecordedOperation,
-    linearizability::{Entry, Verdict, check_within},
-    recorded::{Limits, Words},
+    linearizability::{Entry, Limits, Verdict, Words, check_within},
 };
 
 use super::{Context, Counter, Model, Recorded, Register, counter::Request, search::Sequential};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use harness::conclusion::Conclusion;
+use harness::Conclusion;
 
 use super::samples::{broken, finding, flaky, passed, report, review, review_with, wait};
 use crate::{
