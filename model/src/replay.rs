@@ -154,6 +154,8 @@ fn nodes(setup: &Setup) -> scenario::Cluster {
         journal: None,
         opened: 0,
         shards: Vec::new(),
+        drill: None,
+        tuning: scenario::Tuning::default(),
     }
 }
 

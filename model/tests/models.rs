@@ -26,7 +26,7 @@ use model::{
 use serde_json::{Value, json};
 use sim::{
     runner::nodes,
-    scenario::TunedScenario,
+    scenario::Scenario,
     system::{self, Answer, Done, of_failure},
     text::as_text::AsText as _,
 };
@@ -62,7 +62,7 @@ fn is_replayed(setup: &Setup, path: &ModelPath) -> bool {
     };
 
     let scenario =
-        TunedScenario::parse(&written.text()).unwrap_or_else(|error| panic!("{name}: {error}"));
+        Scenario::parse(&written.text()).unwrap_or_else(|error| panic!("{name}: {error}"));
     let keep_text = true;
     let verdict = nodes::run(&scenario, keep_text);
     assert_eq!(verdict.violation, None, "{name}");

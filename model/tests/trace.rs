@@ -9,19 +9,20 @@ use sim::{
     generate::{self, Fixed},
     operator::StoreOperator,
     runner::nodes,
-    scenario::{TunedScenario, untuned},
+    scenario::{Scenario, Tuning},
     system::trace::{Given, TraceStep},
 };
 
 const SEEDS: u64 = 200;
 
 /// Returns a seed's scenario, restricted to three single-shard nodes on one ring.
-fn scenario(seed: u64) -> TunedScenario {
+fn scenario(seed: u64) -> Scenario {
     let fixed =
         Fixed { nodes: Some(3), replication: Some(3), operations: Some(60), ..Fixed::default() };
     let mut scenario = generate::scenario(seed, &fixed);
     scenario.cluster.config.shards = 1;
     scenario.cluster.shards.clear();
+    scenario.cluster.tuning = Tuning::default();
 
     // Models have no failure detector, since no guarantee depends on it.
     scenario.cluster.config.detect_every = Micros(0);
@@ -37,12 +38,12 @@ fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// Returns the ring with which the scenario's nodes start.
-fn ring(scenario: &TunedScenario) -> Arc<Ring> {
-    StoreOperator::new(&untuned(scenario)).birth()
+fn ring(scenario: &Scenario) -> Arc<Ring> {
+    StoreOperator::new(scenario).birth()
 }
 
 /// Records the steps of a run. Property violations are left to the simulation's own tests.
-fn recorded(seed: u64) -> (TunedScenario, Vec<TraceStep>) {
+fn recorded(seed: u64) -> (Scenario, Vec<TraceStep>) {
     let scenario = scenario(seed);
     let trace = nodes::run_recorded(&scenario);
     (scenario, trace)

@@ -1,6 +1,6 @@
 //! Orrery's deterministic simulation: the store as a system of the [`harness`].
 //!
-//! A [`scenario::TunedScenario`] determines an entire run: the cluster, the clients' operations, the faults and the network.
+//! A [`scenario::Scenario`] determines an entire run: the cluster, the clients' operations, the faults and the network.
 //! [`generate`] derives one from a seed, [`runner`] runs it on `kv`'s own nodes, and [`invariants`] and [`properties`]
 //! check it.
 //!

@@ -7,7 +7,7 @@ use harness::low_level::{panics::quiet_panics, shrink::Budget, sweep::is_nondete
 use super::shrink;
 use crate::{
     generate,
-    scenario::{Plan, TunedScenario},
+    scenario::{Plan, Scenario},
 };
 
 /// The body of a fuzz target.
@@ -22,11 +22,11 @@ const SHRINK_SECONDS: u64 = 60;
 /// Decodes an input of the `cluster` target. Any bytes give a bounded plan within the fault budget.
 pub fn plan(input: &[u8]) -> Plan {
     let plan = generate::fuzz::plan(input);
-    let mut scenario = TunedScenario::clone(&plan);
-    // `fit_tuned` draws server settings and a drill only for a scenario that is not on full servers yet. So reset the
+    let mut scenario = Scenario::clone(&plan);
+    // `fit` draws server settings and a drill only for a scenario that is not on full servers yet. So reset the
     // scenario's world, and let the fitting move it back.
     let world = std::mem::take(&mut scenario.cluster.world);
-    plan.with_scenario(world.fit_tuned(scenario))
+    plan.with_scenario(world.fit(scenario))
 }
 
 /// Runs the [`plan`] of an input, and checks the properties.

@@ -3,14 +3,18 @@
 use anyhow::{Context as _, Result};
 use harness::{
     Violation,
-    low_level::{hunt::Hunt, shrink::Budget, text},
+    low_level::{
+        hunt::{Hunt, hunt},
+        shrink::Budget,
+        text,
+    },
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use super::shrink;
 use crate::{
-    generate::{explore::hunt, focus},
+    generate::focus,
     runner::{World, nodes::run_caught},
 };
 

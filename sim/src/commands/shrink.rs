@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use harness::low_level::{
-    shrink::{Budget, ShrinkResult},
+    shrink::{Budget, ShrinkResult, shrink_plan},
     story,
     text::{self, count},
 };
@@ -20,9 +20,8 @@ use rustc_hash::FxBuildHasher;
 
 use super::failed_seeds;
 use crate::{
-    generate::explore::shrink_plan,
     runner::World,
-    scenario::{Plan, TunedScenario, file, untuned},
+    scenario::{Plan, Scenario, file},
     system::Store,
 };
 
@@ -36,7 +35,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// The file cannot be written.
 pub fn command(
     world: World,
-    scenario: &TunedScenario,
+    scenario: &Scenario,
     budget: Budget,
     save: Option<PathBuf>,
     json: bool,
@@ -109,14 +108,13 @@ fn report_result(
 ) -> Result<()> {
     let keep_text = true;
     let verdict = world.run_plan(&shrunk.scenario, keep_text);
-    let base = untuned(&shrunk.scenario);
     let report = report_path(save);
     if let Some(path) = &report {
-        file::replace(path, &story::timeline::html::<Store>(&base, &verdict))?;
+        file::replace(path, &story::timeline::html::<Store>(&shrunk.scenario, &verdict))?;
     }
 
     if as_json {
-        let mut json = story::json::<Store>(&base, &verdict);
+        let mut json = story::json::<Store>(&shrunk.scenario, &verdict);
         json["runs"] = shrunk.runs.into();
         json["is_done"] = shrunk.is_done.into();
         json["operations"] = shrunk.scenario.operations.len().into();
@@ -127,7 +125,7 @@ fn report_result(
         text::print(&format!("{json:#}"))?;
     } else {
         let width = text::width();
-        text::print(&story::story_of_file::<Store>(save, &base, &verdict, width))?;
+        text::print(&story::story_of_file::<Store>(save, &shrunk.scenario, &verdict, width))?;
         if let Some(path) = report {
             text::print(&format!("report: {}", path.display()))?;
         }
@@ -140,7 +138,7 @@ fn report_result(
 /// the journal, if shrinking has removed them.
 fn as_replayed(world: World, plan: &Plan) -> Plan {
     if plan.cluster.world == world {
-        plan.with_scenario(world.fit_tuned(TunedScenario::clone(plan)))
+        plan.with_scenario(world.fit(Scenario::clone(plan)))
     } else {
         plan.clone()
     }
@@ -151,10 +149,10 @@ fn as_replayed(world: World, plan: &Plan) -> Plan {
 /// # Errors
 ///
 /// The file cannot be written.
-pub fn save_report(world: World, scenario: &TunedScenario, path: &Path) -> Result<()> {
+pub fn save_report(world: World, scenario: &Scenario, path: &Path) -> Result<()> {
     let keep_text = true;
-    let verdict = world.run_tuned(scenario, keep_text);
-    file::replace(path, &story::timeline::html::<Store>(&untuned(scenario), &verdict))
+    let verdict = world.run(scenario, keep_text);
+    file::replace(path, &story::timeline::html::<Store>(scenario, &verdict))
 }
 
 /// Returns the path of the report beside a saved scenario, or `None` if the scenario went to a device or a link.

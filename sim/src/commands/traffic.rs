@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::{
     runner::nodes::run_metered,
-    scenario::{Action, Cluster, Operation, TunedScenario, World},
+    scenario::{Action, Cluster, Operation, Scenario, Tuning, World},
 };
 
 /// The cluster sizes to measure.
@@ -98,9 +98,9 @@ fn writes(nodes: u32) -> Vec<Operation> {
 }
 
 /// Returns a scenario whose cluster is idle after its initial writes.
-pub fn idle(nodes: u32) -> TunedScenario {
+pub fn idle(nodes: u32) -> Scenario {
     let link = Link { latency_us: (200, 1_000), loss: 0, duplicate: 0, reorder: 0 };
-    TunedScenario {
+    Scenario {
         version: FileVersion,
         seed: u64::from(nodes),
         cluster: Cluster {
@@ -117,8 +117,9 @@ pub fn idle(nodes: u32) -> TunedScenario {
             journal: None,
             opened: 0,
             shards: Vec::new(),
-        }
-        .into(),
+            drill: None,
+            tuning: Tuning::default(),
+        },
         network: Network::of(link),
         changes: Vec::new(),
         stale: None,

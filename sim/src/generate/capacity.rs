@@ -11,7 +11,7 @@ use kv::{
 
 use super::{Fixed, draft::Draft, zones};
 use crate::scenario::{
-    Action, Operation, TunedScenario, Tuning,
+    Action, Operation, Scenario, Tuning,
     capacity::{CapacityDrill, CapacityStep},
     reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
 };
@@ -53,7 +53,7 @@ const LAYOUTS: [Layout; 4] = [
 ];
 
 /// Generates the scenario of a seed with zones, for full servers. Some have a capacity drill.
-pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
+pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
     let random = &mut Random::new(seed, "capacity");
 
     // A drill chooses its own sizes and levels. A focus overrides those that are fixed.
@@ -68,7 +68,7 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
 }
 
 /// Generates a quiet cluster with zones, one client and a drill.
-fn with_drill(seed: u64, random: &mut Random) -> TunedScenario {
+fn with_drill(seed: u64, random: &mut Random) -> Scenario {
     let layout = pick(&LAYOUTS, random);
 
     let mut draft = Draft::quiet(seed, random);
@@ -150,7 +150,7 @@ fn step(random: &mut Random) -> CapacityStep {
 }
 
 /// Adds a client that alternates writes and reads of a few keys, which take little memory beside the ballast.
-fn add_client(scenario: &mut TunedScenario, random: &mut Random) {
+fn add_client(scenario: &mut Scenario, random: &mut Random) {
     const OPERATIONS: u32 = 20;
     // The number is odd, so each key gets both writes and reads.
     const KEYS: u32 = 3;

@@ -6,7 +6,7 @@ use kv::core::quorum::Level;
 use super::workload::unused_client;
 use crate::{
     compat::conditional_key,
-    scenario::{Operation, TunedScenario, conditional::Op},
+    scenario::{Operation, Scenario, conditional::Op},
 };
 
 /// The distance between the unique values of two commands, which leaves a gap for increments.
@@ -61,7 +61,7 @@ impl Workload {
 }
 
 /// Adds clients of conditional commands to most scenarios whose settings allow them, if the operations are free to vary.
-pub(super) fn add(scenario: &mut TunedScenario, may_vary_operations: bool) {
+pub(super) fn add(scenario: &mut Scenario, may_vary_operations: bool) {
     let random = &mut Random::new(scenario.seed, "conditional commands");
     let is_allowed = may_vary_operations && scenario.cluster.config.allows_conditional_writes();
     if is_allowed && random.random_bool(CONDITIONAL_SHARE) {
@@ -70,7 +70,7 @@ pub(super) fn add(scenario: &mut TunedScenario, may_vary_operations: bool) {
 }
 
 /// Adds a few clients, which share the commands equally. A *turn* is one command of a client.
-fn add_clients(scenario: &mut TunedScenario, random: &mut Random) {
+fn add_clients(scenario: &mut Scenario, random: &mut Random) {
     // The plain operations may also go to joiners.
     let used_nodes = scenario.operations.iter().map(|operation| operation.node);
     let nodes = used_nodes.fold(scenario.cluster.nodes, u32::max);

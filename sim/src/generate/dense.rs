@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     compat::conditional_key,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario, conditional::Op},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::Op},
 };
 
 /// The time of the first burst. By then the nodes have measured their clocks, and most clusters allow conditional writes.
@@ -88,7 +88,7 @@ enum Feature {
 }
 
 /// Generates the dense scenario of a seed.
-pub fn scenario(seed: u64) -> TunedScenario {
+pub fn scenario(seed: u64) -> Scenario {
     if Random::new(seed, "has a slow member").random_bool(SLOW_MEMBER_SHARE) {
         return slow_member::scenario(seed);
     }
@@ -99,7 +99,7 @@ pub fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// Draws a scenario, which may exceed the fault budget.
-fn draw(seed: u64, random: &mut Random) -> TunedScenario {
+fn draw(seed: u64, random: &mut Random) -> Scenario {
     let enabled = features(Feature::VARIANTS, random);
 
     let mut draft = Draft::quiet(seed, random);
@@ -306,7 +306,7 @@ impl Schedule {
 
 /// Adds the clients of conditional commands. `nodes` includes the joiners.
 fn add_contenders(
-    scenario: &mut TunedScenario,
+    scenario: &mut Scenario,
     enabled: &[Feature],
     nodes: u32,
     load_ms: u64,
@@ -374,7 +374,7 @@ fn add_commands(
 
 /// Adds a client that sends each initial member its first conditional command. That makes the member propose the upgrade
 /// of the cluster that such commands need.
-fn add_upgrader(scenario: &mut TunedScenario, client: u32, key: &str) {
+fn add_upgrader(scenario: &mut Scenario, client: u32, key: &str) {
     for node in 1..=scenario.cluster.nodes {
         let action = Op::Delete.to_action(key.to_string(), node, Level::Quorum);
         scenario.operations.push(Operation { client, after_us: 20_000, node, action });
@@ -404,12 +404,7 @@ fn contended_keys(random: &mut Random) -> Vec<(String, Workload)> {
 }
 
 /// Draws a quiet period, during which a node may be away with what it has accepted. Returns its length in milliseconds.
-fn add_quiet_period(
-    scenario: &mut TunedScenario,
-    nodes: u32,
-    load_ms: u64,
-    random: &mut Random,
-) -> u64 {
+fn add_quiet_period(scenario: &mut Scenario, nodes: u32, load_ms: u64, random: &mut Random) -> u64 {
     // A batch lives for 5 s, a ballot for 10 s, and a tombstone for 60 s.
     let for_ms = pick(&[0, 0, 5_000, 5_000, 11_000, 35_000, 70_000], random);
 

@@ -23,9 +23,7 @@ use super::{
     hints, keys, tuning,
     workload::{self, MANY_KEYS, Mix},
 };
-use crate::scenario::{
-    ChangeAsked, ChangeKind, Cluster, Operation, TunedCluster, TunedScenario, World,
-};
+use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Operation, Scenario, World};
 
 /// The range of an fsync on a disk that is about as slow as the network.
 const SLOW_FSYNC_US: (u64, u64) = (1_000, 10_000);
@@ -47,7 +45,7 @@ pub(super) struct Size {
 
 /// A scenario under construction.
 pub(super) struct Draft {
-    pub cluster: TunedCluster,
+    pub cluster: Cluster,
     /// The behavior of every link of the network.
     pub link: Link,
     pub changes: Vec<ChangeAsked>,
@@ -75,8 +73,7 @@ pub(super) struct Clients {
 impl Draft {
     /// Creates a cluster of three nodes without clients or faults.
     pub(super) fn quiet(seed: u64, random: &mut Random) -> Self {
-        let base = quiet_cluster(seed, random);
-        let cluster = TunedCluster { base, drill: None, tuning: tuning::of_nodes(seed) };
+        let cluster = quiet_cluster(seed, random);
 
         let latency_us = pick(&[(500, 5_000), (100, 20_000)], random);
         let duplicate = pick(&[0, 0, 100], random);
@@ -146,7 +143,7 @@ impl Draft {
     }
 
     /// Adds the features that any scenario may have: keys in one slot, TTLs, long values, and a fault of any kind.
-    pub(super) fn finish(mut self, random: &mut Random) -> TunedScenario {
+    pub(super) fn finish(mut self, random: &mut Random) -> Scenario {
         self.vary_keys_and_values(random);
         self.add_common_faults(random);
         self.turn_reordering_into_fault();
@@ -159,7 +156,7 @@ impl Draft {
 
         let fault_ends_ms = self.faults.iter().map(|fault| fault.at_ms + fault.for_ms);
         let quiet_from_ms = fault_ends_ms.fold(self.load_ms, u64::max);
-        TunedScenario {
+        Scenario {
             version: FileVersion,
             seed: self.cluster.config.seed,
             heal_at_ms: quiet_from_ms + HEAL_MARGIN_MS + self.calm_ms,
@@ -237,5 +234,7 @@ fn quiet_cluster(seed: u64, random: &mut Random) -> Cluster {
         sync_us: pick(&[FAST_FSYNC_US, FAST_FSYNC_US, SLOW_FSYNC_US], random),
         clocks: Vec::new(),
         journal: None,
+        drill: None,
+        tuning: tuning::of_nodes(seed),
     }
 }

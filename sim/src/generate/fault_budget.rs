@@ -13,12 +13,11 @@ use harness::low_level::{
 use kv::core::time::Micros;
 
 use crate::scenario::{
-    ChangeAsked, ChangeKind, Cluster, Scheduling, TunedCluster, TunedScenario,
-    clock_error::common_clock_error,
+    ChangeAsked, ChangeKind, Cluster, Scenario, Scheduling, clock_error::common_clock_error,
 };
 
 /// Returns why a scenario exceeds the fault budget, if it does. Generated scenarios never do, but edited ones may.
-pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
+pub fn unfair(scenario: &Scenario) -> Option<&'static str> {
     excess_failures(scenario)
         .or_else(|| unworkable_settings(scenario))
         .or_else(|| excess_corruption(scenario))
@@ -26,8 +25,8 @@ pub fn unfair(scenario: &TunedScenario) -> Option<&'static str> {
 }
 
 /// Returns why the cluster cannot survive the permanent failures and partitions, if it cannot.
-fn excess_failures(scenario: &TunedScenario) -> Option<&'static str> {
-    let TunedScenario { cluster, changes, faults, cut_off, .. } = scenario;
+fn excess_failures(scenario: &Scenario) -> Option<&'static str> {
+    let Scenario { cluster, changes, faults, cut_off, .. } = scenario;
 
     let targets_initial_member = |change: &ChangeAsked| match change.kind {
         ChangeKind::Kill(node) | ChangeKind::Replace(node) => node <= cluster.nodes,
@@ -53,8 +52,8 @@ fn excess_failures(scenario: &TunedScenario) -> Option<&'static str> {
 }
 
 /// Returns why the settings would fail a run even without faults, if they would.
-fn unworkable_settings(scenario: &TunedScenario) -> Option<&'static str> {
-    let TunedScenario { cluster, changes, network, .. } = scenario;
+fn unworkable_settings(scenario: &Scenario) -> Option<&'static str> {
+    let Scenario { cluster, changes, network, .. } = scenario;
     if cluster.config.request_timeout.0 < min_timeout_us(cluster, network) {
         return Some(
             "cluster.config.request_timeout is too short for the network and disk latencies",
@@ -78,8 +77,8 @@ fn unworkable_settings(scenario: &TunedScenario) -> Option<&'static str> {
 }
 
 /// Returns a reason if more journals are corrupted than the cluster tolerates.
-fn excess_corruption(scenario: &TunedScenario) -> Option<&'static str> {
-    let TunedScenario { cluster, changes, faults, .. } = scenario;
+fn excess_corruption(scenario: &Scenario) -> Option<&'static str> {
+    let Scenario { cluster, changes, faults, .. } = scenario;
     let corrupted = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Rot(_))).count();
     let tolerated = if tolerates_corruption(cluster, changes) { 1 } else { 0 };
     if corrupted > tolerated {
@@ -89,8 +88,8 @@ fn excess_corruption(scenario: &TunedScenario) -> Option<&'static str> {
 }
 
 /// Returns a reason if too many clocks jump, or one drifts too far.
-fn excess_clock_errors(scenario: &TunedScenario) -> Option<&'static str> {
-    let TunedScenario { cluster, changes, faults, .. } = scenario;
+fn excess_clock_errors(scenario: &Scenario) -> Option<&'static str> {
+    let Scenario { cluster, changes, faults, .. } = scenario;
 
     // A joiner whose clock is wrong from its start must not get a vote, so any number of those may be.
     let first_change_ms = changes.iter().map(|change| change.at_ms).min().unwrap_or(0);
@@ -119,7 +118,7 @@ fn excess_clock_errors(scenario: &TunedScenario) -> Option<&'static str> {
 }
 
 /// Returns whether a scenario is within the fault budget.
-pub fn is_fair(scenario: &TunedScenario) -> bool {
+pub fn is_fair(scenario: &Scenario) -> bool {
     unfair(scenario).is_none()
 }
 
@@ -189,10 +188,7 @@ pub(super) fn is_permanent_failure(change: &ChangeAsked) -> bool {
 }
 
 /// Returns whether a clock's own offset and drift exceed the drift bound before the faults heal.
-fn exceeds_drift_bound(
-    clock: &ClockSpec,
-    TunedScenario { cluster, heal_at_ms, .. }: &TunedScenario,
-) -> bool {
+fn exceeds_drift_bound(clock: &ClockSpec, Scenario { cluster, heal_at_ms, .. }: &Scenario) -> bool {
     let Micros(max_drift_us) = cluster.config.max_clock_drift;
     // Parts per million of a millisecond are nanoseconds.
     let drift_us = clock.drift_ppm.unsigned_abs() * heal_at_ms / 1_000;
@@ -202,7 +198,7 @@ fn exceeds_drift_bound(
 
 /// Estimates the time in which a node pulls all slots, if they are empty. A round waits for both the timer and the
 /// previous response. The estimate counts only the longer of the two, so the true time is less than twice as long.
-fn transfer_us(cluster: &TunedCluster, network: &Network) -> u64 {
+fn transfer_us(cluster: &Cluster, network: &Network) -> u64 {
     let rounds = usize::from(cluster.slots).div_ceil(cluster.config.bounds.slots_pulled);
     let (_, max_fsync_us) = cluster.sync_us;
     let round_trip_us = 2 * (slowest_hop_us(cluster, network) + max_fsync_us);
@@ -219,14 +215,14 @@ fn clock_jump_node(fault: &Fault) -> Option<u32> {
 
 /// Returns whether a conditional command fits in the request timeout. It has twice the round trips of a plain request, and
 /// passes between the register machine and a shard four times.
-pub(crate) fn fits_conditional_command(scenario: &TunedScenario) -> bool {
+pub(crate) fn fits_conditional_command(scenario: &Scenario) -> bool {
     let Scheduling { preempt_us, .. } = scenario.cluster.tuning.scheduling;
     let plain_us = min_timeout_us(&scenario.cluster, &scenario.network);
     2 * plain_us + 4 * preempt_us <= scenario.cluster.config.request_timeout.0
 }
 
 /// Returns the time that a request may need without faults.
-pub(crate) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
+pub(crate) fn min_timeout_us(cluster: &Cluster, network: &Network) -> u64 {
     let (_, max_fsync_us) = cluster.sync_us;
     let round_trip_us = 2 * slowest_hop_us(cluster, network) + max_fsync_us;
     // A third of the timeout passes before silent replicas are replaced, and two round trips must fit in the rest.
@@ -234,7 +230,7 @@ pub(crate) fn min_timeout_us(cluster: &TunedCluster, network: &Network) -> u64 {
 }
 
 /// Returns the time that a message may need without faults.
-fn slowest_hop_us(cluster: &TunedCluster, network: &Network) -> u64 {
+fn slowest_hop_us(cluster: &Cluster, network: &Network) -> u64 {
     let special_links = network.links.iter().map(|(_from, _to, link)| link);
     let mut max_latency_us = 0;
     for link in special_links.chain([&network.usual]) {

@@ -11,7 +11,7 @@ use harness::{
 };
 
 use super::{Fixed, disk_faults, fault_budget::min_survivors, incidents};
-use crate::scenario::{ChangeAsked, TunedCluster};
+use crate::scenario::{ChangeAsked, Cluster};
 
 /// A fault that is aligned with a ring change starts within this time of it.
 const ALIGNMENT_WINDOW_MS: u64 = 500;
@@ -20,7 +20,7 @@ const ALIGNMENT_WINDOW_MS: u64 = 500;
 pub(super) fn faults(
     seed: u64,
     fixed: &Fixed,
-    cluster: &TunedCluster,
+    cluster: &Cluster,
     changes: &[ChangeAsked],
     max_nodes: u32,
     load_ms: u64,

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
 };
 
 /// The probability of something that every seed gets.
@@ -100,7 +100,7 @@ pub fn of(seed: u64) -> Vec<Focus> {
 }
 
 /// Generates the focused scenario of a seed.
-pub fn scenario(seed: u64) -> TunedScenario {
+pub fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "focused scenario");
 
     // Most drafts are within the fault budget.

@@ -22,7 +22,7 @@ use super::{
     focus,
 };
 use crate::scenario::{
-    Action, ChangeKind, ChangeName, Plan, TunedCluster, World, conditional::is_conditional_key,
+    Action, ChangeKind, ChangeName, Cluster, Plan, World, conditional::is_conditional_key,
 };
 
 /// The values that edits write to keys of conditional commands lie above those of any seed.
@@ -39,7 +39,7 @@ pub(crate) fn plan(input: &[u8]) -> Plan {
 struct Plans;
 
 impl Generator for Plans {
-    type Cluster = TunedCluster;
+    type Cluster = Cluster;
     type Action = Action;
     type Change = ChangeKind;
 

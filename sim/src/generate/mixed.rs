@@ -20,7 +20,7 @@ use super::{
     fault_mix, incidents, keys, ring_changes,
     workload::{self, Conditions},
 };
-use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Operation, TunedCluster, TunedScenario};
+use crate::scenario::{ChangeAsked, ChangeKind, Cluster, Operation, Scenario};
 
 /// The durations of the load. In short loads operations overlap constantly; in long ones faults outlast them.
 const LOADS_MS: [u64; 4] = [1_500, 3_000, 6_000, 10_000];
@@ -34,7 +34,7 @@ const RING_CHANGE_SHARE: f64 = 0.6;
 const REDIRECTED_SHARE: f64 = 0.25;
 
 /// Generates the unfocused scenario of a seed.
-pub(super) fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
+pub(super) fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
     let stream = |purpose| Random::new(seed, purpose);
     let mut sizes = stream("sizes");
     let mut rings = stream("ring changes");
@@ -59,7 +59,7 @@ pub(super) fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
     let max_cut_off = max_cut_off(&cluster, &changes, &faults);
     let cut_off = cut_off(cluster.nodes, max_cut_off, &mut stream("cut off"));
 
-    TunedScenario {
+    Scenario {
         version: FileVersion,
         seed,
         cluster,
@@ -119,7 +119,7 @@ fn sometimes_lag(
 }
 
 /// Raises the timeout to one that a fault-free request can meet, as the guarantees require.
-fn fit_timeout(cluster: &mut TunedCluster, network: &Network) {
+fn fit_timeout(cluster: &mut Cluster, network: &Network) {
     let needed = Micros(min_timeout_us(cluster, network));
     cluster.config.request_timeout = cluster.config.request_timeout.max(needed);
     cluster.config.pause_after = cluster.config.request_timeout;

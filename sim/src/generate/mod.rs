@@ -12,7 +12,6 @@ mod conditional;
 pub mod dense;
 mod draft;
 pub(crate) mod edge_cases;
-pub mod explore;
 pub(crate) mod fault_budget;
 mod fault_mix;
 pub mod focus;
@@ -22,7 +21,7 @@ pub(crate) mod keys;
 mod mixed;
 #[doc(hidden)]
 pub mod runbook;
-pub(super) mod simplify;
+mod simplify;
 pub(crate) mod slow_member;
 pub(crate) mod tuning;
 mod workload;
@@ -51,9 +50,7 @@ pub use self::fault_budget::{is_fair, unfair};
 use self::fault_budget::{is_permanent_failure, max_deaths, tolerates_corruption};
 use crate::{
     adapter::journal::JournalSpec,
-    scenario::{
-        ChangeAsked, ChangeKind, ChangeName, Cluster, TunedCluster, TunedScenario, Tuning, World,
-    },
+    scenario::{ChangeAsked, ChangeKind, ChangeName, Cluster, Scenario, Tuning, World},
 };
 
 /// A cluster with more nodes needs a larger ring and larger journal segments.
@@ -121,7 +118,7 @@ impl Fixed {
 }
 
 /// Generates the scenario of a seed.
-pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
+pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
     let mut scenario =
         if fixed.is_focused { focus::scenario(seed) } else { mixed::scenario(seed, fixed) };
     let may_vary_operations =
@@ -131,7 +128,7 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
 }
 
 /// Returns how many times the work of a scenario may exceed that of an ordinary one, at least one.
-pub(crate) fn scale_of(scenario: &TunedScenario) -> u32 {
+pub(crate) fn scale_of(scenario: &Scenario) -> u32 {
     // The sizes that count as one unit of work.
     const NODES: u64 = 8;
     const OPERATIONS: u64 = 1_500;
@@ -153,7 +150,7 @@ pub(crate) fn scale_of(scenario: &TunedScenario) -> u32 {
 }
 
 /// Generates the benchmark scenario: five nodes, R = 3, four clients, default faults.
-pub fn standard(seed: u64) -> TunedScenario {
+pub fn standard(seed: u64) -> Scenario {
     let fixed =
         Fixed { nodes: Some(5), replication: Some(3), operations: Some(400), ..Fixed::default() };
     let mut sizes = Random::new(seed, "sizes");
@@ -173,7 +170,7 @@ pub fn standard(seed: u64) -> TunedScenario {
     let faults =
         faults(cluster.nodes, nodes_with_joiners, load_ms, &mut Random::new(seed, "faults"));
 
-    TunedScenario {
+    Scenario {
         version: FileVersion,
         seed,
         cluster,
@@ -268,7 +265,7 @@ fn shards(random: &mut Random) -> Vec<u16> {
 }
 
 /// Draws a cluster: its size, its configuration, its clocks and its disks.
-fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> TunedCluster {
+fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> Cluster {
     let (nodes, replication) = size(fixed, random);
     let mut config = node_config(seed, random);
     let sync_us = pick(&FSYNCS_US, random);
@@ -279,7 +276,7 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> TunedCluster {
     hints(&mut config, &mut Random::new(seed, "hints"));
     bounds(&mut config, slots, &mut Random::new(seed, "bounds"));
 
-    let base = Cluster {
+    Cluster {
         world: World::default(),
         nodes,
         replication,
@@ -290,8 +287,9 @@ fn cluster(seed: u64, fixed: &Fixed, random: &mut Random) -> TunedCluster {
         config,
         sync_us,
         clocks,
-    };
-    TunedCluster { base, drill: None, tuning: tuning::of_nodes(seed) }
+        drill: None,
+        tuning: tuning::of_nodes(seed),
+    }
 }
 
 /// Draws the nodes' configuration, with timers that are short enough to fire during a load of a few seconds.

@@ -1,9 +1,8 @@
-//! The store's part of shrinking and mutation: simpler clusters and operations, and unique values for mutated
-//! scenarios.
+//! The store's part of shrinking: simpler clusters and operations.
 
 use std::collections::BTreeSet;
 
-use harness::low_level::{breed::Breedable, shrink::Shrinkable};
+use harness::low_level::shrink::Shrinkable;
 use kv::{
     core::{ring::RING_SIZE, time::Micros},
     node::config::NodeConfig,
@@ -11,31 +10,34 @@ use kv::{
 
 use crate::{
     generate,
-    scenario::{Action, Cluster, Operation, Scenario, tuned},
+    scenario::{
+        Action, Cluster, Drill, Operation, Scenario, Scheduling, ServerSpec, runbook::Runbook,
+    },
     system::Store,
 };
 
 /// The names that replace longer keys.
 const SHORT_KEYS: [&str; 3] = ["a", "b", "c"];
 
-impl Breedable for Store {
-    fn make_unique(action: &mut Action, number: usize) {
-        if let Some(value) = action.value_mut() {
-            *value = format!("v{number}");
-        }
-    }
-}
-
 impl Shrinkable for Store {
     fn is_fair(scenario: &Scenario) -> bool {
-        generate::is_fair(&tuned(scenario))
+        generate::is_fair(scenario)
     }
 
     /// Returns the candidates for a simpler cluster. `max_node` is the highest node that the scenario refers
     /// to.
     fn simpler_clusters(cluster: &Cluster, max_node: u32) -> Vec<Cluster> {
         let mut candidates = Candidates { original: cluster, all: Vec::new() };
-        candidates.remove_nodes(max_node);
+
+        // The checks of a runbook depend on its cluster, so only steps are removed.
+        if let Some(runbook) = &cluster.tuning.runbook {
+            candidates.remove_steps(runbook);
+            return candidates.all;
+        }
+
+        candidates.simplify_tuning();
+        // The node of the drill must remain too.
+        candidates.remove_nodes(max_node.max(cluster.drill.map_or(0, Drill::node)));
         candidates.simplify_hosts_and_ring();
         candidates.simplify_config();
         candidates.all
@@ -81,6 +83,46 @@ impl Candidates<'_> {
         let mut simpler = self.original.clone();
         change(&mut simpler);
         self.all.push(simpler);
+    }
+
+    /// Removes one step of the runbook at a time, from the last to the first.
+    fn remove_steps(&mut self, runbook: &Runbook) {
+        for index in (0..runbook.steps.len()).rev() {
+            let mut shorter = runbook.clone();
+            shorter.steps.remove(index);
+            self.offer(|cluster| cluster.tuning.runbook = Some(shorter));
+        }
+    }
+
+    /// Removes the drill, or one part of the tuning.
+    fn simplify_tuning(&mut self) {
+        let tuning = &self.original.tuning;
+
+        self.offer(|cluster| cluster.drill = None);
+        self.offer(|cluster| cluster.tuning.oracle = false);
+        self.offer(|cluster| cluster.tuning.sessions = false);
+        self.offer(|cluster| cluster.tuning.upgrade = None);
+        self.offer(|cluster| cluster.tuning.moved_address = None);
+        self.offer(|cluster| cluster.tuning.full_memory = None);
+        self.offer(|cluster| cluster.tuning.lost_messages = None);
+        self.offer(|cluster| cluster.tuning.stray_files = false);
+        self.offer(|cluster| cluster.tuning.shared_slot = false);
+        self.offer(|cluster| cluster.tuning.nonces = false);
+        self.offer(|cluster| cluster.tuning.spread_tokens = false);
+
+        for index in 0..tuning.graceful_stops.len() {
+            self.offer(|cluster| _ = cluster.tuning.graceful_stops.remove(index));
+        }
+        for index in 0..tuning.reconfigurations.len() {
+            self.offer(|cluster| _ = cluster.tuning.reconfigurations.remove(index));
+        }
+
+        self.offer(|cluster| cluster.tuning.server = ServerSpec::default());
+        self.offer(|cluster| cluster.tuning.scheduling = Scheduling::default());
+        self.offer(|cluster| cluster.tuning.knobs.clear());
+        for name in tuning.knobs.keys() {
+            self.offer(|cluster| _ = cluster.tuning.knobs.remove(name));
+        }
     }
 
     /// Removes all nodes above `max_node`, or else only the last.

@@ -18,7 +18,7 @@ use kv::{
 use super::draft::Draft;
 use crate::{
     compat::conditional_key,
-    scenario::{Operation, TunedScenario, Tuning, conditional::Op},
+    scenario::{Operation, Scenario, Tuning, conditional::Op},
 };
 
 /// Enough clients for each healthy member of the largest cluster to have one.
@@ -52,7 +52,7 @@ const PHASES: [Phase; 3] = [
 ];
 
 /// Generates the scenario of a seed.
-pub(crate) fn scenario(seed: u64) -> TunedScenario {
+pub(crate) fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "slow member");
     let mut draft = Draft::quiet(seed, random);
     draft.cluster.nodes = pick(&[3, 3, 3, 5], random);
@@ -83,7 +83,7 @@ pub(crate) fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// Adds clients that each go through the [`PHASES`] at one healthy member.
-fn add_clients(scenario: &mut TunedScenario, slow: u32, random: &mut Random) {
+fn add_clients(scenario: &mut Scenario, slow: u32, random: &mut Random) {
     let nodes = scenario.cluster.nodes;
     // The clients contend for one counter, or spread over many with different proposers.
     let keys = pick(&[1_u32, 12, 12], random);

@@ -19,7 +19,7 @@ use super::{Fixed, draft::Draft, fault_budget::is_fair};
 use crate::{
     compat::conditional_key,
     scenario::{
-        Action, Operation, TunedScenario, Tuning,
+        Action, Operation, Scenario, Tuning,
         conditional::Op,
         reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
     },
@@ -40,7 +40,7 @@ const OUTAGE_EVICT_AFTER: Micros = Micros::from_millis(2_000);
 const OUTAGE_LATENCY_US: (u64, u64) = (200, 2_000);
 
 /// Generates the scenario of a seed with zones.
-pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
+pub fn scenario(seed: u64, fixed: &Fixed) -> Scenario {
     let random = &mut Random::new(seed, "zoned cluster");
     // An outage chooses its own sizes and levels, so none may be fixed.
     if fixed.leaves_sizes() && fixed.level.is_none() && random.random_bool(OUTAGE_SHARE) {
@@ -55,7 +55,7 @@ pub fn scenario(seed: u64, fixed: &Fixed) -> TunedScenario {
 }
 
 /// Adds zones to a scenario, with up to three later reconfigurations and up to four outages.
-pub fn add(mut scenario: TunedScenario) -> TunedScenario {
+pub fn add(mut scenario: Scenario) -> Scenario {
     let random = &mut Random::new(scenario.seed, "zones");
     // Times are drawn within the load, so it must not be empty.
     let load_ms = scenario.heal_at_ms.max(2);
@@ -81,7 +81,7 @@ pub fn add(mut scenario: TunedScenario) -> TunedScenario {
 
 /// Draws new sites for all nodes. Sometimes it also adds the loss of a zone, within a second of the change at `at_ms`.
 fn draw_rebalance(
-    scenario: &mut TunedScenario,
+    scenario: &mut Scenario,
     at_ms: u64,
     load_ms: u64,
     random: &mut Random,
@@ -102,7 +102,7 @@ fn draw_rebalance(
 }
 
 /// Draws the times of the reconfigurations, in order.
-fn reconfiguration_times(scenario: &TunedScenario, load_ms: u64, random: &mut Random) -> Vec<u64> {
+fn reconfiguration_times(scenario: &Scenario, load_ms: u64, random: &mut Random) -> Vec<u64> {
     let mut times: Vec<u64> = Vec::new();
     for _ in 0..random.random_range(1..=MAX_RECONFIGURATIONS) {
         if scenario.changes.is_empty() || random.random_bool(0.5) {
@@ -126,7 +126,7 @@ fn reconfiguration_times(scenario: &TunedScenario, load_ms: u64, random: &mut Ra
 }
 
 /// Gives the members of a scenario weights but no zones, unless it has reconfigurations or would exceed the fault budget.
-pub(super) fn add_weights(scenario: TunedScenario) -> TunedScenario {
+pub(super) fn add_weights(scenario: Scenario) -> Scenario {
     if !scenario.cluster.tuning.reconfigurations.is_empty() {
         return scenario;
     }
@@ -165,7 +165,7 @@ fn lose_zone(sites: &Sites, nodes: u32, random: &mut Random) -> FaultKind {
 
 /// Generates a scenario for P23 zone-survival: one zone of three or four is lost for longer than the eviction delay, and
 /// nothing else goes wrong.
-fn outage(seed: u64, random: &mut Random) -> TunedScenario {
+fn outage(seed: u64, random: &mut Random) -> Scenario {
     let mut draft = Draft::quiet(seed, random);
     draft.cluster.nodes = pick(&[4, 6, 6, 7, 9], random);
     draft.cluster.replication = 3;
@@ -194,7 +194,7 @@ fn outage(seed: u64, random: &mut Random) -> TunedScenario {
 }
 
 /// Adds clients that increment, write and read in turn, through these nodes.
-fn add_clients(scenario: &mut TunedScenario, nodes: &[u32], random: &mut Random) {
+fn add_clients(scenario: &mut Scenario, nodes: &[u32], random: &mut Random) {
     const CLIENTS: u32 = 3;
     const KEYS: u32 = 20;
     // Each client runs for about 17 s, and so through most of the outage.

@@ -13,12 +13,11 @@ use kv::{
     node::Ports as _,
 };
 
-use super::{StoreOperator, verdicts::Verdicts};
+use super::StoreOperator;
 use crate::{
     compat,
-    generate::fits_conditional_command,
     properties::evidence,
-    scenario::{Action, TunedScenario, conditional::Op},
+    scenario::{Action, conditional::Op},
     system::{Done, Store, inspect, records},
 };
 
@@ -30,16 +29,6 @@ const AUDITED_KEYS: usize = 12;
 const AUDITED_COORDINATORS: usize = 5;
 
 impl StoreOperator {
-    /// Takes the reconfigurations of a scenario's tuning, and allows for the delays that it adds.
-    pub(crate) fn tune(&mut self, scenario: &TunedScenario) {
-        self.audits_increments = fits_conditional_command(scenario);
-        self.verdicts = Verdicts::of(scenario);
-        self.reconfigurations.queue = scenario.cluster.tuning.reconfigurations.clone().into();
-        for reconfiguration in &mut self.reconfigurations.queue {
-            reconfiguration.at_ms = reconfiguration.at_ms.min(scenario.heal_at_ms);
-        }
-    }
-
     /// Returns why the cluster has not converged, or `None` if it has.
     pub(super) fn convergence_blocker(&mut self, hosts: &Hosts<Store>) -> Option<String> {
         // Even a former member may have records to hand over.

@@ -7,7 +7,6 @@
 
 mod convergence;
 mod evictions;
-pub(crate) mod first_ring;
 mod permanent_failures;
 mod reconfiguration;
 mod requests;
@@ -47,7 +46,7 @@ use crate::{
     coverage::Sometimes,
     generate,
     properties::evidence,
-    scenario::{Action, Scenario, tuned},
+    scenario::{Action, Cluster, Scenario},
     system::{Done, Store, inspect, journal_view::OnDisk},
 };
 
@@ -118,7 +117,7 @@ pub struct StoreOperator {
 
 impl StoreOperator {
     fn of(scenario: &Scenario) -> Self {
-        let first = Arc::new(first_ring::of(&scenario.cluster));
+        let first = Arc::new(first_ring(&scenario.cluster));
         let Schedule { mut pending, deaths, doomed } = Schedule::of(scenario);
 
         // If members evict dead peers automatically, give them time to do so first.
@@ -141,7 +140,7 @@ impl StoreOperator {
             first,
             newest,
             pending,
-            reconfigurations: Reconfigurations::default(),
+            reconfigurations: Reconfigurations::of(scenario),
             deaths,
             doomed,
             died: BTreeSet::new(),
@@ -159,8 +158,8 @@ impl StoreOperator {
             disks_lost: BTreeMap::new(),
             seen_alive: BTreeMap::new(),
             detects: config.detect_every.0 > 0,
-            audits_increments: generate::fits_conditional_command(&tuned(scenario)),
-            verdicts: Verdicts::of(&tuned(scenario)),
+            audits_increments: generate::fits_conditional_command(scenario),
+            verdicts: Verdicts::of(scenario),
             expects_upgrade: scenario.operations.iter().any(|op| op.action.is_conditional()),
         }
     }
@@ -265,6 +264,15 @@ impl StoreOperator {
         self.next_instance += 1;
         self.pending.push(PendingChange::new(change, world.at()));
     }
+}
+
+/// Forms the ring on which the initial members start.
+fn first_ring(cluster: &Cluster) -> Ring {
+    let addresses: Vec<String> = (1..=cluster.nodes).map(|n| format!("node{n}:1")).collect();
+    let ring = Ring::form(&addresses, cluster.replication, cluster.slots)
+        .and_then(|ring| ring.with_limits(cluster.config.limits))
+        .expect("the cluster was validated when the scenario was parsed");
+    if cluster.tuning.spread_tokens { ring.with_spread_tokens() } else { ring }
 }
 
 impl HasOperator for Store {

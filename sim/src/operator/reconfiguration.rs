@@ -8,12 +8,14 @@ use kv::core::ring::{Change, Ring};
 use crate::{
     compat::RingRequest,
     coverage::ZoneEvent,
-    scenario::reconfiguration::{Reconfiguration, ReconfigurationKind},
+    scenario::{
+        Scenario,
+        reconfiguration::{Reconfiguration, ReconfigurationKind},
+    },
     system::Store,
 };
 
 /// The reconfigurations of a run.
-#[derive(Default)]
 pub(super) struct Reconfigurations {
     /// Those that have not taken effect, each with the time of its next request.
     pub(super) queue: VecDeque<Reconfiguration>,
@@ -22,6 +24,15 @@ pub(super) struct Reconfigurations {
 }
 
 impl Reconfigurations {
+    /// Queues those of a scenario. Each is due when the faults heal, at the latest.
+    pub(super) fn of(scenario: &Scenario) -> Self {
+        let mut queue = VecDeque::from(scenario.cluster.tuning.reconfigurations.clone());
+        for reconfiguration in &mut queue {
+            reconfiguration.at_ms = reconfiguration.at_ms.min(scenario.heal_at_ms);
+        }
+        Self { queue, rebalance: None }
+    }
+
     /// Gives a joiner its placement, once the operator uses zones.
     pub(super) fn with_placement(&self, change: Change) -> Change {
         let Change::Join(joiner) = change else { return change };

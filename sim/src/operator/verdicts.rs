@@ -17,7 +17,7 @@ use kv::{
 
 use crate::{
     coverage::Reached,
-    scenario::TunedScenario,
+    scenario::Scenario,
     system::{Store, inspect},
 };
 
@@ -41,8 +41,8 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     /// Returns the check for a scenario, unless detection is off or the network is too slow for its probes.
-    pub(super) fn of(scenario: &TunedScenario) -> Option<Self> {
-        let TunedScenario { cluster, network, faults, .. } = scenario;
+    pub(super) fn of(scenario: &Scenario) -> Option<Self> {
+        let Scenario { cluster, network, faults, .. } = scenario;
         let period_us = cluster.config.detect_every.0;
         let heal_us = scenario.heal_at_ms * 1_000;
 

@@ -10,7 +10,7 @@ use harness::{
 
 use super::catalog::Guarantee;
 use crate::{
-    scenario::{Plan, TunedScenario, conditional::Op, healthy::is_quiet},
+    scenario::{Plan, Scenario, conditional::Op, healthy::is_quiet},
     system::Done,
 };
 
@@ -85,7 +85,7 @@ fn slow_member(plan: &Plan) -> Option<(PlannedFault, u32)> {
 
 /// Returns a plan's fault, if it has exactly one and adds nothing else to its scenario.
 fn only_fault(plan: &Plan) -> Option<PlannedFault> {
-    let scenario: &TunedScenario = plan;
+    let scenario: &Scenario = plan;
     // The fault is either in the scenario's own list, or among those that the plan adds.
     match (&scenario.faults[..], plan.planned_faults()) {
         ([only], []) if !plan.is_extended() => {

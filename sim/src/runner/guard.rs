@@ -7,18 +7,14 @@ use crate::{
     checklist::longest_outage_event,
     generate::{edge_cases::has_longest_outage, scale_of},
     reference,
-    scenario::{TunedScenario, World},
+    scenario::{Scenario, World},
     system::{Happened, Verdict},
     text::abridge::abridged,
     watchdog::{self, Limits},
 };
 
 /// Calls `run` on this thread, under the watchdog.
-pub(super) fn guarded(
-    world: World,
-    scenario: &TunedScenario,
-    run: impl FnOnce() -> Verdict,
-) -> Verdict {
+pub(super) fn guarded(world: World, scenario: &Scenario, run: impl FnOnce() -> Verdict) -> Verdict {
     let mut verdict = watchdog::guard(scenario.seed, Limits::of_scale(scale_of(scenario)), run);
 
     // A wrong slot is the cause of whatever else has failed.
@@ -39,7 +35,7 @@ pub(super) fn guarded(
 }
 
 /// Compares the slot of each key with a second implementation. The other checks may then use the store's function.
-fn wrong_slot(scenario: &TunedScenario) -> Option<Violation> {
+fn wrong_slot(scenario: &Scenario) -> Option<Violation> {
     let size = scenario.cluster.slots;
     let mut keys = scenario.operations.iter().map(|operation| operation.action.key());
     let key = keys.find(|key| slot_of(key, size) != reference::slot_of(key, size))?;

@@ -1,8 +1,7 @@
 //! Dispatch to the node simulation or the full-server simulation.
 //!
-//! A *scenario* is the input of a run. A *tuned* one adds size limits, scheduling, server settings and a *drill*,
-//! which is a final fault on full servers. A *plan* adds further faults, some of which are *aimed*: the run decides
-//! when they strike. A *sweep* runs many seeds.
+//! A *scenario* is the input of a run. A *plan* adds further faults, some of which are *aimed*: the run decides when they
+//! strike. A *drill* is a final fault on full servers. A *sweep* runs many seeds.
 
 mod guard;
 pub mod nodes;
@@ -16,25 +15,15 @@ pub use crate::scenario::World;
 use crate::{
     coverage,
     generate::edge_cases::{self, lost_messages},
-    scenario::{Plan, Scenario, TunedScenario, healthy::is_healthy, tuned, untuned},
+    scenario::{Plan, Scenario, healthy::is_healthy},
     servers,
     system::Verdict,
 };
 
 impl World {
     /// Adapts a scenario to this simulation by removing the parts that it does not support.
+    /// A scenario that moves to full servers also draws their settings and a drill.
     pub fn fit(self, mut scenario: Scenario) -> Scenario {
-        match self {
-            Self::Node => {
-                scenario.cluster.world = self;
-                scenario
-            }
-            Self::Full => untuned(&servers::fit_untuned(tuned(&scenario))),
-        }
-    }
-
-    /// Like [`World::fit`], but also draws server settings and a drill for a scenario that moves to full servers.
-    pub fn fit_tuned(self, mut scenario: TunedScenario) -> TunedScenario {
         match self {
             Self::Node => {
                 scenario.cluster.world = self;
@@ -44,11 +33,11 @@ impl World {
         }
     }
 
-    /// Like [`World::fit_tuned`], and adds edge cases: unusual keys, long outages, the loss of one kind of message, graceful
+    /// Like [`World::fit`], and adds edge cases: unusual keys, long outages, the loss of one kind of message, graceful
     /// stops and stray files.
     #[doc(hidden)]
-    pub fn fit_with_edge_cases(self, scenario: TunedScenario) -> TunedScenario {
-        let mut scenario = self.fit_tuned(edge_cases::add(scenario, self));
+    pub fn fit_with_edge_cases(self, scenario: Scenario) -> Scenario {
+        let mut scenario = self.fit(edge_cases::add(scenario, self));
         match self {
             // A scenario in which nothing goes wrong stays that way.
             Self::Node if is_healthy(&scenario) => {}
@@ -65,18 +54,13 @@ impl World {
     /// Runs a scenario, and reports a panic as an invariant violation. `keep_text` retains the event log and the events
     /// for a story.
     pub fn run(self, scenario: &Scenario, keep_text: bool) -> Verdict {
-        self.run_tuned(&tuned(scenario), keep_text)
-    }
-
-    /// Like [`World::run`], with the scenario's tuning and drill.
-    pub fn run_tuned(self, scenario: &TunedScenario, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_caught(scenario, keep_text),
             Self::Full => run_servers(scenario, keep_text),
         }
     }
 
-    /// Like [`World::run_tuned`], for a plan. Full servers run only its scenario.
+    /// Like [`World::run`], for a plan. Full servers run only its scenario.
     pub fn run_plan(self, plan: &Plan, keep_text: bool) -> Verdict {
         match self {
             Self::Node => nodes::run_plan(plan, keep_text),
@@ -115,7 +99,7 @@ impl World {
 }
 
 /// Runs a scenario with full servers. Each run gets its own thread, because std seeds its hash maps once per thread.
-fn run_servers(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+fn run_servers(scenario: &Scenario, keep_text: bool) -> Verdict {
     let run = || guard::guarded(World::Full, scenario, || servers::run_here(scenario, keep_text));
     thread::scope(|scope| scope.spawn(run).join().expect("panics are caught"))
 }

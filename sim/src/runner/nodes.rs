@@ -1,7 +1,7 @@
 //! The node simulation. Each run gets its own madsim runtime, which replaces the C library's clocks and randomness, so
 //! that nothing in a node can make a replay diverge.
 //!
-//! A *plan* is a scenario with its tuning and further faults. A *story* is the readable account of a run, whose
+//! A *plan* is a scenario with further faults. A *story* is the readable account of a run, whose
 //! events are in `Verdict::told`, in the order of their times.
 
 use std::rc::Rc;
@@ -15,23 +15,22 @@ use kv::core::message::Message;
 use super::guard::guarded;
 use crate::{
     checklist::{HEALTHY_LATENCY_EVENT, SETTLED_WITH_LEAD_EVENT},
-    operator::first_ring,
     properties::{catalog::counted, healthy_latency, settled_writes, slow_minority, zone_survival},
-    scenario::{Plan, Scenario, TunedScenario, World, edge_cases::LostMessages, untuned},
+    scenario::{Plan, Scenario, Tuning, World, edge_cases::LostMessages},
     system::{
-        Happened, NodeTuning, Store, Verdict,
+        Happened, Store, Verdict,
         message_filter::{Delivery, MessageFilter},
         trace::{TraceStep, trace_steps},
     },
 };
 
 /// Runs a scenario. `keep_text` retains the event log and the events for a story.
-pub fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+pub fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
     run_with(&scenario.clone().into(), keep_text, |_| ())
 }
 
 /// Like [`run`], but reports a panic as an invariant violation.
-pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     caught(|| run(scenario, keep_text))
 }
 
@@ -76,7 +75,7 @@ fn narrate_loss(verdict: &mut Verdict, lost: LostMessages) {
 }
 
 /// Runs a scenario, and returns the messages that have reached its nodes.
-pub(super) fn traffic_of(scenario: &TunedScenario) -> Vec<Delivery> {
+pub(super) fn traffic_of(scenario: &Scenario) -> Vec<Delivery> {
     // A run may depend on the runs before it on its thread, so this one gets a thread of its own.
     let run = || {
         let filter = Rc::new(MessageFilter::recording());
@@ -94,20 +93,12 @@ fn run_filtered(
     filter: &Rc<MessageFilter>,
     prepare: impl FnOnce(&mut Run<'_, Store>),
 ) -> Verdict {
-    // The harness takes a scenario without tuning, so the tuning is applied to the run afterwards.
-    let base = &plan.with_scenario(untuned(plan));
     let simulate = || {
-        let tuning = &plan.cluster.tuning;
-        let mut run = first_ring::with_tuning(tuning, || Run::<Store>::of_plan(base, keep_text));
-        run.tune(NodeTuning {
-            scheduling: tuning.scheduling,
-            nonces: tuning.nonces,
-            filter: filter.clone(),
-        });
-        run.operator_mut().tune(plan);
+        let mut run = Run::<Store>::of_plan(plan, keep_text);
+        run.tune(filter.clone());
         prepare(&mut run);
 
-        let mut verdict = drive(base, run, filter);
+        let mut verdict = drive(plan, run, filter);
         if verdict.violation.is_none() {
             verdict.violation = check_with_plan(plan, &mut verdict).err();
         }
@@ -132,21 +123,20 @@ fn check_with_plan(plan: &Plan, verdict: &mut Verdict) -> Result<(), Violation> 
 }
 
 /// Runs a scenario without its tuning, so that each step has one input, and records each node's inputs and effects.
-pub fn run_recorded(scenario: &TunedScenario) -> Vec<TraceStep> {
-    let base = &untuned(scenario);
+pub fn run_recorded(scenario: &Scenario) -> Vec<TraceStep> {
+    let mut scenario = scenario.clone();
+    scenario.cluster.tuning = Tuning::default();
+
     let keep_text = false;
-    let mut run = Run::<Store>::new(base, keep_text);
+    let mut run = Run::<Store>::new(&scenario, keep_text);
     run.record_steps();
 
-    let verdict = drive(base, run, &MessageFilter::default());
+    let verdict = drive(&scenario, run, &MessageFilter::default());
     trace_steps(verdict.trace)
 }
 
 /// Runs a scenario, and passes each message to `meter` with the time at which it was sent.
-pub fn run_metered(
-    scenario: &TunedScenario,
-    mut meter: impl FnMut(u64, &Message) + 'static,
-) -> Verdict {
+pub fn run_metered(scenario: &Scenario, mut meter: impl FnMut(u64, &Message) + 'static) -> Verdict {
     let keep_text = false;
     run_with(&scenario.clone().into(), keep_text, |run| {
         run.meter(move |at, message| meter(at, message))

@@ -3,7 +3,7 @@
 use harness::low_level::fault::{Fault, FaultKind};
 use kv::core::time::Micros;
 
-use super::TunedScenario;
+use super::Scenario;
 
 /// The time after a correction in which a member that has missed the error may still be down.
 pub(crate) const RETURN_MS: u64 = 300;
@@ -15,8 +15,8 @@ pub(crate) fn exchange_ms(probe_every_us: u64) -> u64 {
 
 /// Returns one of the jumps, if the clocks of all initial members are set ahead together once, and no other clock jumps.
 /// The guarantees apply to such an error only with a drift bound.
-pub(crate) fn common_clock_error(scenario: &TunedScenario) -> Option<&Fault> {
-    let TunedScenario { cluster, faults, .. } = scenario;
+pub(crate) fn common_clock_error(scenario: &Scenario) -> Option<&Fault> {
+    let Scenario { cluster, faults, .. } = scenario;
     let jumps: Vec<&Fault> =
         faults.iter().filter(|fault| matches!(fault.kind, FaultKind::ClockJump(..))).collect();
     let first = *jumps.first()?;

@@ -1,6 +1,4 @@
-//! The cluster of a scenario, with and without its tuning.
-
-use std::ops::{Deref, DerefMut};
+//! The cluster of a scenario.
 
 use harness::low_level::{
     journal::Disks,
@@ -29,18 +27,12 @@ pub enum World {
     Full,
 }
 
-impl World {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-/// The cluster of a scenario. Programs build it as a literal, so a new setting belongs in [`Tuning`].
+/// The cluster of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
     /// The simulation that runs the nodes.
-    #[serde(default, skip_serializing_if = "World::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub world: World,
     /// The number of initial members: n1, n2, …
     pub nodes: u32,
@@ -50,7 +42,7 @@ pub struct Cluster {
     #[serde(default = "default_slots")]
     pub slots: u16,
     /// The number of times that each node's journal was opened before the run.
-    #[serde(default, skip_serializing_if = "is_never")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub opened: u32,
     /// The nodes' configuration.
     pub config: NodeConfig,
@@ -64,94 +56,13 @@ pub struct Cluster {
     /// Real journals on simulated disks. If `None`, each journal is a perfect list of entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub journal: Option<JournalSpec>,
-}
-
-/// A [`Cluster`] with its drill and tuning. It dereferences to the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "flat::Cluster", into = "flat::Cluster")]
-#[non_exhaustive]
-pub struct TunedCluster {
-    /// The cluster.
-    pub base: Cluster,
     /// A final fault for the full-server simulation, once the cluster has converged. It runs only if the ring cannot
     /// change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
     /// Size limits, scheduling and server settings.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tuning: Tuning,
-}
-
-impl From<Cluster> for TunedCluster {
-    fn from(base: Cluster) -> Self {
-        Self { base, drill: None, tuning: Tuning::default() }
-    }
-}
-
-impl Deref for TunedCluster {
-    type Target = Cluster;
-
-    fn deref(&self) -> &Cluster {
-        &self.base
-    }
-}
-
-impl DerefMut for TunedCluster {
-    fn deref_mut(&mut self) -> &mut Cluster {
-        &mut self.base
-    }
-}
-
-/// The file format of a [`TunedCluster`]: one list of fields, which `serde(flatten)` cannot produce in RON.
-mod flat {
-    use serde::{Deserialize, Serialize};
-
-    use crate::scenario::cluster::{
-        ClockSpec, Cluster as Base, Drill, JournalSpec, NodeConfig, TunedCluster, Tuning, World,
-        default_slots, is_default, is_never,
-    };
-
-    /// Parse errors quote this struct's name, and files may spell it out.
-    #[derive(Serialize, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub(super) struct Cluster {
-        #[serde(default, skip_serializing_if = "World::is_default")]
-        world: World,
-        nodes: u32,
-        replication: usize,
-        #[serde(default = "default_slots")]
-        slots: u16,
-        #[serde(default, skip_serializing_if = "is_never")]
-        opened: u32,
-        config: NodeConfig,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        shards: Vec<u16>,
-        sync_us: (u64, u64),
-        clocks: Vec<ClockSpec>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        journal: Option<JournalSpec>,
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        drill: Option<Drill>,
-        #[serde(default, skip_serializing_if = "is_default")]
-        tuning: Tuning,
-    }
-
-    /// Converts between the flat and the nested form, given the fields of the base cluster.
-    macro_rules! conversions {
-        ($($field:ident)*) => {
-            impl From<Cluster> for TunedCluster {
-                fn from(Cluster { $($field,)* drill, tuning }: Cluster) -> Self {
-                    Self { base: Base { $($field),* }, drill, tuning }
-                }
-            }
-
-            impl From<TunedCluster> for Cluster {
-                fn from(TunedCluster { base, drill, tuning }: TunedCluster) -> Self {
-                    Self { $($field: base.$field,)* drill, tuning }
-                }
-            }
-        };
-    }
-
-    conversions!(world nodes replication slots opened config shards sync_us clocks journal);
 }
 
 /// A fault that the full-server simulation injects into a healed cluster.
@@ -168,7 +79,6 @@ mod flat {
     strum::VariantNames,
 )]
 /// A variant's number is the id of the affected member.
-#[non_exhaustive]
 pub enum Drill {
     /// A member's data directory is copied, and the copy starts on another machine.
     #[strum(serialize = "cloned disk")]
@@ -248,10 +158,6 @@ impl Cluster {
     }
 }
 
-fn is_never(opened: &u32) -> bool {
-    *opened == 0
-}
-
 fn default_slots() -> u16 {
     RING_SIZE
 }
@@ -297,36 +203,6 @@ impl Setup for Cluster {
     }
 
     fn check(&self, changes: usize) -> Validation {
-        TunedCluster::from(self.clone()).check(changes)
-    }
-}
-
-impl Setup for TunedCluster {
-    fn nodes(&self) -> u32 {
-        self.base.nodes()
-    }
-
-    fn clocks(&self) -> &[ClockSpec] {
-        self.base.clocks()
-    }
-
-    fn sync_us(&self) -> (u64, u64) {
-        self.base.sync_us()
-    }
-
-    fn disks(&self) -> Option<Disks> {
-        self.base.disks()
-    }
-
-    fn firings_per_second(&self) -> u64 {
-        self.base.firings_per_second()
-    }
-
-    fn words(&self) -> String {
-        self.base.words()
-    }
-
-    fn check(&self, changes: usize) -> Validation {
         within("cluster.replication", self.replication, 1..=100)?;
         within("cluster.opened", self.opened, 0..=u32::MAX / 2)?;
 
@@ -356,7 +232,7 @@ impl Setup for TunedCluster {
 }
 
 /// Checks that a cluster has what a runbook needs: full servers, failure detection and journals.
-fn check_runbook_cluster(cluster: &TunedCluster) -> Validation {
+fn check_runbook_cluster(cluster: &Cluster) -> Validation {
     let has_detector = cluster.config.detect_every > Micros(0);
     let has_journals = cluster.tuning.server.storage != Storage::Memory;
     if cluster.world == World::Full && has_detector && has_journals {

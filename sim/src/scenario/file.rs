@@ -3,38 +3,18 @@
 use std::{fs, io::Read as _, path::Path};
 
 use anyhow::{Context as _, Result, ensure};
-use harness::low_level::scenario::{Scenario, ScenarioError, Setup};
 
-use super::{Action, ChangeKind, Plan, TunedScenario};
+use super::Plan;
 
 /// The maximum size of a scenario file, in bytes.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Reads a scenario in file format 1, which has none of the additions of a [`Plan`].
+/// Reads a scenario file of any format.
 ///
 /// # Errors
 ///
 /// The file cannot be read, or is not a valid scenario. A parse error gives the position and the reason.
-pub fn read(path: &Path) -> Result<TunedScenario> {
-    read_as(path)
-}
-
-/// Like [`read`], for any format.
-///
-/// # Errors
-///
-/// As for [`read`].
-pub fn read_plan(path: &Path) -> Result<Plan> {
-    read_with(path, Plan::parse)
-}
-
-/// Like [`read`], for a cluster of any type.
-pub(crate) fn read_as<C: Setup>(path: &Path) -> Result<Scenario<C, Action, ChangeKind>> {
-    read_with(path, Scenario::parse)
-}
-
-/// Reads a file of limited size, and parses it.
-fn read_with<T>(path: &Path, parse: fn(&str) -> Result<T, ScenarioError>) -> Result<T> {
+pub fn read(path: &Path) -> Result<Plan> {
     // One byte beyond the limit shows that the file exceeds it.
     let mut text = String::new();
     let read = fs::File::open(path)
@@ -46,7 +26,7 @@ fn read_with<T>(path: &Path, parse: fn(&str) -> Result<T, ScenarioError>) -> Res
         path.display()
     );
 
-    parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
+    Plan::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))
 }
 
 /// Writes text to a file.

@@ -2,7 +2,7 @@
 
 use kv::{core::time::Micros, node::config::NodeConfig};
 
-use super::{TunedScenario, Tuning};
+use super::{Scenario, Tuning};
 
 /// The `hedge_after` and the `request_timeout` of such a scenario. No hedge is sent sooner than a tenth of it.
 const TIMER: Micros = Micros::from_millis(5_000);
@@ -10,8 +10,8 @@ const TIMER: Micros = Micros::from_millis(5_000);
 pub(crate) const MAX_HOP_US: u64 = 10_000;
 
 /// Returns whether a scenario is one of these.
-pub(crate) fn is_healthy(scenario: &TunedScenario) -> bool {
-    let TunedScenario { cluster, network, .. } = scenario;
+pub(crate) fn is_healthy(scenario: &Scenario) -> bool {
+    let Scenario { cluster, network, .. } = scenario;
     let scheduling = cluster.tuning.scheduling;
 
     let (_, max_latency_us) = network.usual.latency_us;
@@ -46,7 +46,7 @@ pub(crate) fn config(seed: u64, shards: u16) -> NodeConfig {
 }
 
 /// Returns whether a scenario has a fixed membership, and a sound network, sound disks and exact clocks.
-pub(crate) fn is_quiet(TunedScenario { cluster, network, changes, .. }: &TunedScenario) -> bool {
+pub(crate) fn is_quiet(Scenario { cluster, network, changes, .. }: &Scenario) -> bool {
     changes.is_empty()
         && network.links.is_empty()
         && network.usual.loss == 0

@@ -23,51 +23,18 @@ use strum::VariantArray;
 #[cfg_attr(not(madsim), expect(unused_imports, reason = "full servers need madsim"))]
 pub(crate) use self::tuning::{FullMemory, Ignored, MovedAddress, Upgrade};
 pub use self::{
-    cluster::{Cluster, Drill, TunedCluster, World},
+    cluster::{Cluster, Drill, World},
     tuning::{Scheduling, ServerSpec, Storage, Tuning},
 };
 
-/// The input of a run with the default tuning and no drill, as the harness takes it.
-pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
 /// The complete input of a run, as generators draw it and files store it.
-pub type TunedScenario = scenario::Scenario<TunedCluster, Action, ChangeKind>;
-/// A tuned scenario, with the gray failures and aimed faults that the node simulation can add to it.
-pub type Plan = harness::low_level::plan::Plan<TunedCluster, Action, ChangeKind>;
+pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
+/// A scenario, with the gray failures and aimed faults that the node simulation can add to it.
+pub type Plan = harness::low_level::plan::Plan<Cluster, Action, ChangeKind>;
 /// A scheduled client operation.
 pub type Operation = scenario::Operation<Action>;
 /// A scheduled ring change.
 pub type ChangeAsked = ScheduledAdminOperation<ChangeKind>;
-
-/// Converts a scenario to one with the default tuning and no drill, which runs the same way.
-pub fn tuned(scenario: &Scenario) -> TunedScenario {
-    with_cluster(scenario, scenario.cluster.clone().into())
-}
-
-/// Returns a scenario without its tuning and drill.
-pub fn untuned(scenario: &TunedScenario) -> Scenario {
-    with_cluster(scenario, scenario.cluster.base.clone())
-}
-
-/// Copies a scenario, with a cluster of another type.
-fn with_cluster<Old, New>(
-    from: &scenario::Scenario<Old, Action, ChangeKind>,
-    cluster: New,
-) -> scenario::Scenario<New, Action, ChangeKind> {
-    scenario::Scenario {
-        version: from.version,
-        seed: from.seed,
-        cluster,
-        network: from.network.clone(),
-        changes: from.changes.clone(),
-        stale: from.stale,
-        cut_off: from.cut_off.clone(),
-        operations: from.operations.clone(),
-        faults: from.faults.clone(),
-        script: from.script.clone(),
-        heal_at_ms: from.heal_at_ms,
-        converge_within_ms: from.converge_within_ms,
-    }
-}
 
 /// A ring change in a scenario. Members are identified by id; joiners get the next free ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumDiscriminants)]

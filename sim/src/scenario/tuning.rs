@@ -21,7 +21,6 @@ use super::{
 /// round-robin tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Tuning {
     /// Overrides of size constants, by name. They need a build with `--cfg madsim`.
     #[serde(skip_serializing_if = "is_default")]
@@ -122,7 +121,6 @@ pub(crate) struct FullMemory {
 /// The order of work inside a node, which a server's threads and sockets determine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Scheduling {
     /// Requests and messages wait up to this many microseconds, and then run as one batch.
     pub batch_us: u64,
@@ -137,7 +135,6 @@ pub struct Scheduling {
 /// The settings of full servers that an operator chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ServerSpec {
     /// `--durability`, or `--in-memory`.
     pub storage: Storage,
@@ -165,7 +162,6 @@ pub struct ServerSpec {
     strum::IntoStaticStr,
     strum::VariantNames,
 )]
-#[non_exhaustive]
 pub enum Storage {
     /// A journal that is fsynced before each acknowledgement.
     #[strum(serialize = "durability always")]

@@ -14,7 +14,7 @@ use super::{eligibility, faults::draw::add_server_faults};
 use crate::{
     adapter::journal::JournalSpec,
     generate::{fault_budget::min_timeout_us, tuning},
-    scenario::{Action, ChangeName, Storage, TunedScenario, World},
+    scenario::{Action, ChangeName, Scenario, Storage, World},
 };
 
 /// The journal settings for a scenario that specifies none.
@@ -34,20 +34,10 @@ pub const UNSUPPORTED_FAULTS: [FaultName; 2] = [FaultName::CrashPoint, FaultName
 
 /// Adapts a scenario to the full-server simulation. Removes the stale node, unsupported faults and ring changes, and
 /// any final partition that the cluster may not tolerate.
-pub fn fit(scenario: TunedScenario) -> TunedScenario {
-    adapt(scenario, true)
-}
-
-/// Like [`fit`], but draws neither server settings nor a drill.
-pub(crate) fn fit_untuned(scenario: TunedScenario) -> TunedScenario {
-    adapt(scenario, false)
-}
-
-/// Implements [`fit`] and, without `draws_settings`, [`fit_untuned`].
-fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
+pub fn fit(scenario: Scenario) -> Scenario {
     // A scenario that is already for full servers keeps its timing and its drawn settings.
     let is_new = scenario.cluster.world != World::Full;
-    let TunedScenario { mut changes, mut cluster, mut faults, mut operations, .. } = scenario;
+    let Scenario { mut changes, mut cluster, mut faults, mut operations, .. } = scenario;
     cluster.world = World::Full;
 
     // Full servers have their own clients of conditional commands.
@@ -59,9 +49,7 @@ fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
                 *by_us = by_us.saturating_mul(SLOW_DISK_FACTOR).min(MAX_US);
             }
         }
-    }
 
-    if is_new && draws_settings {
         // A server's write can need two fsyncs in a row, and each may wait for one in progress. That is one fsync more
         // than the timeout of a node scenario allows for.
         let node_timeout_us = min_timeout_us(&cluster, &scenario.network);
@@ -72,8 +60,8 @@ fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
     }
 
     // Use small segments: preallocating a large file would dominate the run time.
-    let journal = cluster.base.journal.get_or_insert(DEFAULT_JOURNAL);
-    if is_new && draws_settings {
+    let journal = cluster.journal.get_or_insert(DEFAULT_JOURNAL);
+    if is_new {
         cluster.tuning = tuning::of_servers(scenario.seed, cluster.tuning);
     }
 
@@ -109,9 +97,9 @@ fn adapt(scenario: TunedScenario, draws_settings: bool) -> TunedScenario {
     let cut_off = if changes.is_empty() && is_minority { scenario.cut_off } else { Vec::new() };
 
     let mut fitted =
-        TunedScenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
+        Scenario { cluster, changes, faults, operations, stale: None, cut_off, ..scenario };
     let has_drill = fitted.cluster.drill.is_some() || fitted.cluster.tuning.capacity.is_some();
-    if is_new && draws_settings && !has_drill {
+    if is_new && !has_drill {
         fitted.cluster.drill = eligibility::draw(&fitted);
         add_server_faults(&mut fitted);
     }
@@ -136,7 +124,7 @@ fn is_supported(change: ChangeName) -> bool {
 /// # Errors
 ///
 /// An operation or a limit is out of range. The message names it and the allowed range.
-pub fn check_commands(scenario: &TunedScenario) -> Result<()> {
+pub fn check_commands(scenario: &Scenario) -> Result<()> {
     let has_load = scenario.operations.len() + scenario.faults.len() + scenario.changes.len() > 0;
     ensure!(
         !has_load || !scenario.cluster.tuning.has_runbook(),

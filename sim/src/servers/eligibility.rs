@@ -11,7 +11,7 @@ use harness::{
 };
 use kv::core::time::Micros;
 
-use crate::scenario::{Drill, Storage, TunedScenario};
+use crate::scenario::{Drill, Scenario, Storage};
 
 /// The time between fsyncs with [`Storage::Interval`].
 const FSYNC_INTERVAL_US: u64 = 100_000;
@@ -19,7 +19,7 @@ const FSYNC_INTERVAL_US: u64 = 100_000;
 const TIMER_SLACK_US: u64 = 15_000;
 
 /// Returns whether every member keeps its identity throughout a run.
-pub fn ring_stays(scenario: &TunedScenario) -> bool {
+pub fn ring_stays(scenario: &Scenario) -> bool {
     let is_corruption = |fault: &Fault| matches!(fault.kind, FaultKind::Rot(_));
     scenario.changes.is_empty()
         && scenario.cluster.tuning.runbook.is_none()
@@ -36,14 +36,14 @@ pub fn stops_process(fault: &Fault) -> bool {
 }
 
 /// Returns whether a replica may restart without writes that it has acknowledged, as the relaxed settings allow.
-pub fn may_lose_writes(TunedScenario { cluster, faults, .. }: &TunedScenario) -> bool {
+pub fn may_lose_writes(Scenario { cluster, faults, .. }: &Scenario) -> bool {
     let has_failing_disks = cluster.journal.is_some_and(|journal| journal.sync_fails > 0);
     cluster.tuning.server.storage != Storage::Always
         && (has_failing_disks || faults.iter().any(stops_process))
 }
 
 /// Returns how long after its acknowledgement a write must be durable, if the settings and faults allow a bound.
-pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
+pub fn durability_delay(scenario: &Scenario) -> Option<Duration> {
     let delays_fsync = |fault: &Fault| {
         matches!(fault.kind, FaultKind::Pause(_) | FaultKind::Stall(_) | FaultKind::SlowDisk(..))
     };
@@ -63,7 +63,7 @@ pub fn durability_delay(scenario: &TunedScenario) -> Option<Duration> {
 }
 
 /// Draws a drill for a generated scenario, if its cluster allows one.
-pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
+pub fn draw(scenario: &Scenario) -> Option<Drill> {
     let random = &mut Random::new(scenario.seed, "drill");
     let node = random.random_range(1..=scenario.cluster.nodes);
 
@@ -89,7 +89,7 @@ pub fn draw(scenario: &TunedScenario) -> Option<Drill> {
 }
 
 /// Returns whether a drill's guarantee applies to a scenario.
-pub fn is_possible(drill: Drill, scenario: &TunedScenario) -> bool {
+pub fn is_possible(drill: Drill, scenario: &Scenario) -> bool {
     let cluster = &scenario.cluster;
     // These runs end with full nodes, while a drill needs a healthy cluster.
     if cluster.tuning.full_memory.is_some() || cluster.tuning.capacity.is_some() {

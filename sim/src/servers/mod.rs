@@ -48,7 +48,6 @@ use madsim::{
 };
 use pipes::{Link, Network};
 
-pub(crate) use self::adapt_scenario::fit_untuned;
 pub use self::{
     adapt_scenario::{check_commands, fit},
     coverage::gates,
@@ -64,7 +63,7 @@ use self::{
 };
 use crate::{
     generate::scale_of,
-    scenario::{ChangeKind, Operation, TunedScenario},
+    scenario::{ChangeKind, Operation, Scenario},
     system::{Happened, Verdict},
 };
 
@@ -86,24 +85,24 @@ const MAX_WRITES: u64 = 2_000_000;
 /// and the events for a story.
 ///
 /// Each run gets its own thread, because std seeds its hash maps once per thread.
-pub fn run_caught(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
     thread::scope(|scope| scope.spawn(|| run_here(scenario, keep_text)).join())
         .expect("panics are caught")
 }
 
 /// Like [`run_caught`], on this thread, which must be a new one.
-pub(crate) fn run_here(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+pub(crate) fn run_here(scenario: &Scenario, keep_text: bool) -> Verdict {
     let verdict = caught(|| crate::properties::catalog::counted(|| run(scenario, keep_text)));
     Verdict { cpu_beside: thread_cpu(), ..verdict }
 }
 
-fn run(scenario: &TunedScenario, keep_text: bool) -> Verdict {
+fn run(scenario: &Scenario, keep_text: bool) -> Verdict {
     let dir = temp_dir::new().expect("a temporary directory for the journals can be created");
     let runtime = Runtime::with_seed_and_config(scenario.seed, madsim::Config::default());
     runtime.block_on(simulate(scenario, dir.path(), keep_text))
 }
 
-async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verdict {
+async fn simulate(scenario: &Scenario, dir: &Path, keep_text: bool) -> Verdict {
     let latency_us = scenario.network.usual.latency_us;
     let network = Network::install(Link { latency_us, ..Link::default() });
     network.limit_writes(MAX_WRITES * u64::from(scale_of(scenario)));
@@ -154,7 +153,7 @@ async fn simulate(scenario: &TunedScenario, dir: &Path, keep_text: bool) -> Verd
 
 /// A run in progress. The checks, faults and drills add their methods to it.
 struct Run<'a> {
-    scenario: &'a TunedScenario,
+    scenario: &'a Scenario,
     started: Instant,
     /// True wall-clock time at `started`, in microseconds.
     wall_us: u64,

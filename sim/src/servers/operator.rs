@@ -26,7 +26,7 @@ use super::{
     recorder::Recorder,
 };
 use crate::scenario::{
-    self, ChangeKind, TunedScenario,
+    self, ChangeKind, Scenario,
     reconfiguration::{Reconfiguration, ReconfigurationKind},
 };
 
@@ -163,7 +163,7 @@ impl Operator {
 
     /// Requests the scenario's later reconfigurations, each until a node accepts it or the load ends. Zones stay as they
     /// are, because a node with another `--zone` would not restart.
-    pub async fn reconfigure(&self, scenario: &TunedScenario, load: Instant) {
+    pub async fn reconfigure(&self, scenario: &Scenario, load: Instant) {
         let end = load + Duration::from_millis(scenario.heal_at_ms);
         let mut later = Vec::from_iter(&scenario.cluster.tuning.reconfigurations);
         // The nodes have started with the first rebalance as their options.

@@ -6,7 +6,7 @@ use harness::{
 };
 use kv::core::quorum::Level;
 
-use crate::{scenario::TunedScenario, system::Verdict};
+use crate::{scenario::Scenario, system::Verdict};
 
 /// The error for anything that needs madsim's runtime.
 pub const NEEDS_MADSIM: &str =
@@ -17,17 +17,15 @@ pub const NEEDS_MADSIM: &str =
 /// # Errors
 ///
 /// Always.
-pub fn check_commands(_: &TunedScenario) -> anyhow::Result<()> {
+pub fn check_commands(_: &Scenario) -> anyhow::Result<()> {
     anyhow::bail!(NEEDS_MADSIM)
 }
 
-pub(crate) use self::fit as fit_untuned;
-
-pub(crate) fn fit(scenario: TunedScenario) -> TunedScenario {
+pub(crate) fn fit(scenario: Scenario) -> Scenario {
     scenario
 }
 
-pub(crate) fn run_here(_: &TunedScenario, _: bool) -> Verdict {
+pub(crate) fn run_here(_: &Scenario, _: bool) -> Verdict {
     Verdict { violation: Some(Violation::new(INVARIANT, NEEDS_MADSIM)), ..Verdict::default() }
 }
 

@@ -52,7 +52,7 @@ use crate::{
     adapter::{journal, ports},
     compat::SchedulerTimer,
     coverage::Sometimes,
-    scenario::{Action, ChangeKind, Cluster, Scheduling},
+    scenario::{Action, ChangeKind, Cluster},
     text::{entries, messages},
 };
 
@@ -77,14 +77,6 @@ pub type Happened = harness::low_level::log::StoryEvent<Store>;
 
 /// The ports of a simulated node.
 pub type SimPorts = ports::SimPorts<Store>;
-
-/// The tuning of a run's nodes. A run may also be tuned with a [`Scheduling`] alone.
-pub(crate) struct NodeTuning {
-    pub(crate) scheduling: Scheduling,
-    /// Whether each process gets a random nonce, which distinguishes its replies from those of a copy with the same journal.
-    pub(crate) nonces: bool,
-    pub(crate) filter: Rc<MessageFilter>,
-}
 
 /// A running node.
 pub struct Running {
@@ -147,14 +139,8 @@ impl System for Store {
         entries: Vec<Entry>,
         io: Io<Self>,
     ) -> Running {
-        let tuning = io.tuning::<NodeTuning>();
-        let filter = tuning.as_ref().map(|tuning| tuning.filter.clone());
-        let has_nonce = tuning.as_ref().is_some_and(|tuning| tuning.nonces);
-        let scheduling = match tuning {
-            Some(tuning) => tuning.scheduling,
-            None => io.tuning().map_or_else(Scheduling::default, |it| *it),
-        };
-
+        let filter = io.tuning::<Rc<MessageFilter>>().as_deref().cloned();
+        let scheduling = setup.tuning.scheduling;
         let defer_us = scheduling.batch_us / 4;
         let id = NodeId(id);
         let ports = ports::SimPorts::new(io).deferring_batches(defer_us);
@@ -167,10 +153,10 @@ impl System for Store {
         // Each start of each node draws its nonce from a stream of its own.
         let process = (u64::from(id.0) << 32) | u64::from(recovered.next_incarnation().0);
         let drawn = Random::new(config.seed ^ process, "nonce").random_range(0..=u64::MAX);
-        let nonce = if has_nonce { drawn } else { 0 };
+        let nonce = if setup.tuning.nonces { drawn } else { 0 };
 
         let node = Node::start(id, &config, ring, recovered.with_nonce(nonce), ports);
-        let scheduler = Scheduler::new(setup, scheduling, &node);
+        let scheduler = Scheduler::new(setup, &node);
         Running { node, scheduler, filter, touched: None, holds: None, measured: None }
     }
 

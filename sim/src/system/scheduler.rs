@@ -83,11 +83,11 @@ where
     S: System<Message = Box<Message>, Timer = Alarm, Ask = Box<(Asked, Era)>, Change = Change>,
     SimPorts<S>: Ports,
 {
-    pub(super) fn new(setup: &Cluster, spec: Scheduling, node: &Node<SimPorts<S>>) -> Self {
+    pub(super) fn new(setup: &Cluster, node: &Node<SimPorts<S>>) -> Self {
         // The seed differs for each node and era.
         let seed = setup.config.seed ^ node.era().0 ^ (u64::from(node.id().0) << 16);
         Self {
-            spec,
+            spec: setup.tuning.scheduling,
             random: Random::new(seed, "scheduler"),
             batch: node.batch(),
             outbox: Outbox::default(),

@@ -12,12 +12,12 @@ use sim::{
     generate::{self, Fixed},
     properties::catalog::Guarantee,
     runner::nodes::run,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Plan, TunedScenario, World, untuned},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Plan, Scenario, World},
     system::{Store, Verdict},
 };
 
 /// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.
-fn fault_free(seed: u64, nodes: u32, operations: usize) -> TunedScenario {
+fn fault_free(seed: u64, nodes: u32, operations: usize) -> Scenario {
     let replication = Some(3);
     let operations = Some(operations);
     let fixed = Fixed { nodes: Some(nodes), replication, operations, ..Fixed::default() };
@@ -28,17 +28,13 @@ fn fault_free(seed: u64, nodes: u32, operations: usize) -> TunedScenario {
     }
     let link = Link { latency_us: (50, 200), loss: 0, duplicate: 0, reorder: 0 };
     let (faults, changes, cut_off) = Default::default();
-    TunedScenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
+    Scenario { network: Network::of(link), faults, changes, stale: None, cut_off, ..scenario }
 }
 
-fn assert_passes(scenario: &TunedScenario) -> Verdict {
+fn assert_passes(scenario: &Scenario) -> Verdict {
     let verdict = run(scenario, false);
     if verdict.violation.is_some() {
-        panic!(
-            "{}\n{}",
-            story::<Store>(&untuned(scenario), &run(scenario, true), 100),
-            scenario.text()
-        );
+        panic!("{}\n{}", story::<Store>(scenario, &run(scenario, true), 100), scenario.text());
     }
     verdict
 }
@@ -48,7 +44,7 @@ fn happened(verdict: &Verdict, event: Sometimes) -> bool {
 }
 
 /// Crashes a node at every point of every step under load, one run per point. Returns the number of points.
-fn crash_everywhere(base: &TunedScenario, node: u32, at_ms: u64) -> usize {
+fn crash_everywhere(base: &Scenario, node: u32, at_ms: u64) -> usize {
     let mut steps = 0;
     let mut outputs = 0;
     let mut scenario = base.clone();
@@ -184,7 +180,7 @@ fn check_restarts(seeds: u64) {
 }
 
 /// Returns whether a dense scenario is one of those for P20, whose only fault makes one member slow.
-fn has_slow_member(scenario: &TunedScenario) -> bool {
+fn has_slow_member(scenario: &Scenario) -> bool {
     matches!(scenario.faults[..], [Fault { at_ms: 3_000, for_ms: 17_000, .. }])
 }
 

@@ -154,7 +154,7 @@ fn every_drill_is_identical_across_processes() {
     use sim::{runner::World, scenario::Drill};
     use strum::VariantNames as _;
 
-    let drill_of = |seed| World::Full.fit_tuned(generate::focus::scenario(seed)).cluster.drill;
+    let drill_of = |seed| World::Full.fit(generate::focus::scenario(seed)).cluster.drill;
     for name in Drill::VARIANTS {
         let seed = (0..1_000).find(|seed| drill_of(*seed).map(<&str>::from) == Some(name));
         let seed = seed.unwrap_or_else(|| panic!("no seed has the drill {name}"));

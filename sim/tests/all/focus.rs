@@ -5,17 +5,14 @@ use std::{collections::BTreeSet, sync::Mutex};
 use harness::{
     Violation,
     low_level::{
-        hunt::Hunt,
+        hunt::{Hunt, hunt},
         tally::{Tally, Topic},
     },
 };
 use sim::{
-    generate::{
-        explore::hunt,
-        focus::{self, Focus},
-    },
+    generate::focus::{self, Focus},
     runner::nodes::run,
-    scenario::TunedScenario,
+    scenario::Scenario,
 };
 use strum::VariantArray as _;
 
@@ -62,7 +59,7 @@ fn every_pair_of_focuses_is_generated() {
 #[test]
 fn focused_scenario_round_trips_through_text() {
     for scenario in (0..300).map(focus::scenario) {
-        assert_eq!(TunedScenario::parse(&scenario.text()).unwrap(), scenario);
+        assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario);
     }
 }
 
@@ -70,7 +67,7 @@ fn focused_scenario_round_trips_through_text() {
 fn hunt_scenarios_do_not_depend_on_job_count() {
     let logs = |seed, jobs| {
         let hashes = Mutex::new(BTreeSet::new());
-        let run_and_record = |scenario: &TunedScenario, keep_text| {
+        let run_and_record = |scenario: &Scenario, keep_text| {
             let verdict = run(scenario, keep_text);
             hashes.lock().unwrap().insert(verdict.hash);
             verdict
@@ -84,7 +81,7 @@ fn hunt_scenarios_do_not_depend_on_job_count() {
 
 #[test]
 fn hunt_failure_does_not_depend_on_job_count() {
-    let fail_if_single_node = |scenario: &TunedScenario, keep_text| {
+    let fail_if_single_node = |scenario: &Scenario, keep_text| {
         let mut verdict = run(scenario, keep_text);
         if scenario.cluster.nodes == 1 {
             verdict.violation =

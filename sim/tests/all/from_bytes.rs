@@ -107,7 +107,7 @@ fn cluster_corpus_has_every_kind_of_the_simulation() {
             focus::scenario(seed),
             dense::scenario(seed),
         ] {
-            missing.extend(kinds(&World::Full.fit_tuned(scenario.clone()).into()));
+            missing.extend(kinds(&World::Full.fit(scenario.clone()).into()));
             missing.extend(kinds(&harness::low_level::aimed::plan(scenario)));
         }
     }

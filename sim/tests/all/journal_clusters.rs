@@ -6,7 +6,7 @@ use harness::low_level::{
     tally::Topic,
 };
 use sim::{
-    adapter::journal::JournalSpec, generate, runner::nodes::run, scenario::TunedScenario,
+    adapter::journal::JournalSpec, generate, runner::nodes::run, scenario::Scenario,
     system::Verdict,
 };
 
@@ -23,7 +23,7 @@ fn count(verdict: &Verdict, event: Sometimes) -> u64 {
     verdict.tally.count(Topic::Event, event.into())
 }
 
-fn with_journals(seed: u64, spec: JournalSpec) -> TunedScenario {
+fn with_journals(seed: u64, spec: JournalSpec) -> Scenario {
     let mut scenario = generate::standard(seed);
     scenario.cluster.journal = Some(spec);
     scenario
@@ -110,16 +110,16 @@ fn slow_disks_reduce_fsyncs_without_violations() {
 fn journal_spec_is_optional_and_validated() {
     let text = generate::standard(1).text();
     assert!(!text.contains("journal"), "{text}");
-    let read = TunedScenario::parse(&text).unwrap();
+    let read = Scenario::parse(&text).unwrap();
     assert_eq!(read.cluster.journal, None);
     let verdict = run(&read, false);
     assert_eq!(count(&verdict, Sometimes::Written), 0);
     let text = with_journals(1, SPEC).text();
     assert!(text.contains("segment_pages: 3"), "{text}");
     let too_small = text.replace("segment_pages: 3", "segment_pages: 2");
-    let error = TunedScenario::parse(&too_small).unwrap_err().to_string();
+    let error = Scenario::parse(&too_small).unwrap_err().to_string();
     assert_eq!(error, "cluster.journal.segment_pages is 2, but must be from 3 to 1024");
     let zero_rate = with_journals(1, JournalSpec { sync_fails_one_in: Some(0), ..SPEC }).text();
-    let error = TunedScenario::parse(&zero_rate).unwrap_err().to_string();
+    let error = Scenario::parse(&zero_rate).unwrap_err().to_string();
     assert!(error.contains("sync_fails_one_in is 0, but must be from 1 to"), "{error}");
 }

@@ -4,7 +4,7 @@ use std::{fs, io::Write as _, path::Path};
 
 use harness::low_level::story::story;
 use sim::{
-    scenario::{Plan, World, untuned},
+    scenario::{Plan, World},
     system::Store,
 };
 
@@ -26,7 +26,7 @@ fn regression_scenarios_pass() {
             verdict.violation.is_none(),
             "{}\n{}",
             path.display(),
-            story::<Store>(&untuned(&scenario), &verdict, 100)
+            story::<Store>(&scenario, &verdict, 100)
         );
         count += 1;
     }

@@ -17,15 +17,15 @@ use kv::{
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario, Tuning, untuned},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, Tuning},
     system::{Happened, Store, Verdict},
 };
 
 /// Three replicas on a fast network, with these faults. At each of the given times, in milliseconds, a new client
 /// writes at ALL through n1.
-fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> TunedScenario {
+fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> Scenario {
     let fixed = Fixed { nodes: Some(3), replication: Some(3), ..Fixed::default() };
-    let mut scenario = World::Full.fit_tuned(generate::scenario(0, &fixed));
+    let mut scenario = World::Full.fit(generate::scenario(0, &fixed));
     let cluster = &mut scenario.cluster;
     cluster.config = NodeConfig { shards: 1, evict_after: Micros(0), ..NodeConfig::default() };
     cluster.sync_us = (50, 50);
@@ -46,7 +46,7 @@ fn scenario(faults: &[(Range<u64>, FaultKind)], writes_ms: &[u64]) -> TunedScena
         node: 1,
         action: Action::Put(format!("k{client}"), format!("v{client}"), Level::All),
     };
-    TunedScenario {
+    Scenario {
         network: Network::of(Link { latency_us: (50, 200), loss: 0, duplicate: 0, reorder: 0 }),
         faults: faults.iter().map(fault).collect(),
         operations: (0..).zip(writes_ms).map(write).collect(),
@@ -64,9 +64,9 @@ struct Run {
 }
 
 impl Run {
-    fn of(scenario: &TunedScenario) -> Self {
-        let verdict = World::Full.run_tuned(scenario, true);
-        let story = story::<Store>(&untuned(scenario), &verdict, 200);
+    fn of(scenario: &Scenario) -> Self {
+        let verdict = World::Full.run(scenario, true);
+        let story = story::<Store>(scenario, &verdict, 200);
         assert!(verdict.violation.is_none(), "{story}");
         Self { verdict, story }
     }
@@ -105,7 +105,7 @@ fn crash_stops_the_node_at_once_and_any_sigterm_is_narrated() {
     let mut graceful = 0;
     for seed in 0..16 {
         let scenario = scenario(&[(1_000..1_005, FaultKind::Crash(vec![2]))], &[]);
-        let run = Run::of(&TunedScenario { seed, heal_at_ms: 1_500, ..scenario });
+        let run = Run::of(&Scenario { seed, heal_at_ms: 1_500, ..scenario });
         let stops = run.times_ms(|event| match event {
             Happened::Stopped(node, _) => *node == 2,
             Happened::Said("node", text) => text.starts_with("n2 exits"),
@@ -155,7 +155,7 @@ fn overlapping_slow_disks_add_their_stated_delays() {
 #[test]
 fn fitting_a_scenario_twice_leaves_its_slow_disks_unchanged() {
     let scenario = scenario(&[(100..200, FaultKind::SlowDisk(2, 1_000))], &[]);
-    assert_eq!(World::Full.fit_tuned(scenario.clone()).faults, scenario.faults);
+    assert_eq!(World::Full.fit(scenario.clone()).faults, scenario.faults);
 }
 
 #[test]

@@ -15,15 +15,15 @@ use pipes::{Link, Network};
 use sim::{
     generate::{self, Fixed},
     runner::World,
-    scenario::{TunedScenario, Tuning, untuned},
+    scenario::{Scenario, Tuning},
     system::{Answer, Done, Store},
 };
 
 use crate::determinism::same;
 
 fn log(seed: u64) -> String {
-    let scenario = World::Full.fit_tuned(generate::scenario(seed, &Fixed::default()));
-    World::Full.run_tuned(&scenario, true).text.unwrap()
+    let scenario = World::Full.fit(generate::scenario(seed, &Fixed::default()));
+    World::Full.run(&scenario, true).text.unwrap()
 }
 
 fn sim(args: &[&str]) -> String {
@@ -36,12 +36,12 @@ fn sim(args: &[&str]) -> String {
 #[test]
 fn oracle_forbids_conditional_timeouts_as_far_as_the_request_timeout_allows() {
     let text = include_str!("../../regressions/conditional_command_outlasts_request_timeout.ron");
-    let mut scenario = TunedScenario::parse(text).unwrap();
+    let mut scenario = Scenario::parse(text).unwrap();
     for (timeout_us, expected) in
         [(150_000, [false, false]), (280_000, [true, false]), (900_000, [true, true])]
     {
         scenario.cluster.config.request_timeout.0 = timeout_us;
-        let verdict = World::Full.run_tuned(&scenario, true);
+        let verdict = World::Full.run(&scenario, true);
         let log = verdict.text.unwrap();
         let checked = ["an unused slot", "any slot"]
             .map(|scope| log.contains(&format!("no timeout is allowed in {scope}")));
@@ -78,7 +78,7 @@ fn compare_reruns(seeds: u64) {
 fn shrunk_scenario_is_the_one_that_replay_runs() {
     // Over such slow links, the cluster cannot start in time.
     let text = include_str!("../../regressions/capacity_advice_omits_a_member.ron");
-    let mut scenario = TunedScenario::parse(text).unwrap();
+    let mut scenario = Scenario::parse(text).unwrap();
     scenario.network.usual.latency_us = (400_000, 400_000);
     scenario.converge_within_ms = 1_000;
     scenario.cluster.nodes = 3;
@@ -102,8 +102,8 @@ fn shrunk_scenario_is_the_one_that_replay_runs() {
     assert_eq!(log_hash(&["replay", "shrunk.ron"]), shrunk_hash);
 
     let saved = fs::read_to_string(dir.path().join("shrunk.ron")).unwrap();
-    let saved = TunedScenario::parse(&saved).unwrap();
-    assert_eq!(World::Full.fit_tuned(saved.clone()).text(), saved.text());
+    let saved = Scenario::parse(&saved).unwrap();
+    assert_eq!(World::Full.fit(saved.clone()).text(), saved.text());
 }
 
 #[test]
@@ -116,15 +116,15 @@ fn trace_keeps_the_latest_log_lines_and_few_about_connections() {
 
 #[test]
 fn failure_trace_shows_appends_and_fsyncs_of_the_key() {
-    let mut scenario = World::Full.fit_tuned(generate::scenario(3, &Fixed::default()));
+    let mut scenario = World::Full.fit(generate::scenario(3, &Fixed::default()));
     scenario.faults = Vec::new();
     scenario.changes = Vec::new();
-    let mut verdict = World::Full.run_tuned(&scenario, true);
+    let mut verdict = World::Full.run(&scenario, true);
     let is_acknowledged = |done: &Done| matches!(done.outcome.answer(), Some(Answer::Written(_)));
     let index = verdict.history.iter().position(is_acknowledged).unwrap();
     let key = verdict.history[index].action.key().to_string();
     verdict.violation = Some(Violation::new("P3", "marked by this test").shown_by(&key, &[index]));
-    let trace = story::<Store>(&untuned(&scenario), &verdict, 1_000);
+    let trace = story::<Store>(&scenario, &verdict, 1_000);
     let append = trace.find(&format!(": {key:?} = ")).unwrap_or_else(|| panic!("{trace}"));
     assert!(trace[append..].contains(" fsyncs #"), "{trace}");
 }
@@ -161,7 +161,7 @@ fn server_disk_meets_contract_and_loses_unsynced_writes() {
 fn request_timeout_allows_for_four_fsyncs() {
     let mut slow_disks = 0;
     for seed in 0..40 {
-        let cluster = World::Full.fit_tuned(generate::scenario(seed, &Fixed::default())).cluster;
+        let cluster = World::Full.fit(generate::scenario(seed, &Fixed::default())).cluster;
         let (_, slowest_fsync_us) = cluster.sync_us;
         assert!(cluster.config.request_timeout.0 > 4 * slowest_fsync_us, "seed {seed}");
         slow_disks += usize::from(slowest_fsync_us >= 200_000);

@@ -4,17 +4,17 @@ use std::{sync::OnceLock, time::Duration};
 
 use harness::{
     Random, Violation,
-    low_level::{shrink::Budget, story::story, tally::Topic},
+    low_level::{
+        shrink::{Budget, Shrinkable as _, shrink},
+        story::story,
+        tally::Topic,
+    },
 };
 use kv::core::quorum::Level;
 use sim::{
-    generate::{
-        self,
-        explore::{shrink, simpler_clusters},
-        is_fair,
-    },
+    generate::{self, is_fair},
     runner::nodes::run_caught,
-    scenario::{Action, TunedScenario, untuned},
+    scenario::{Action, Scenario},
     system::{Store, Verdict},
 };
 
@@ -26,12 +26,12 @@ fn keep_random_subset<T>(list: &mut Vec<T>, random: &mut Random) {
     list.retain(|_| random.random_bool(share));
 }
 
-fn reduce_randomly(scenario: &mut TunedScenario, random: &mut Random) {
+fn reduce_randomly(scenario: &mut Scenario, random: &mut Random) {
     keep_random_subset(&mut scenario.changes, random);
     keep_random_subset(&mut scenario.faults, random);
     keep_random_subset(&mut scenario.operations, random);
     for _ in 0..random.random_range(0..5) {
-        let clusters = simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
+        let clusters = Store::simpler_clusters(&scenario.cluster, scenario.cluster.nodes);
         let index = random.random_range(0..clusters.len());
         scenario.cluster = clusters[index].clone();
     }
@@ -56,7 +56,7 @@ fn check_subsets(seeds: u64) {
         assert!(is_fair(&scenario), "seed {seed} exceeds the fault budget before reduction");
         reduce_randomly(&mut scenario, &mut random);
         // Skip scenarios that would fail validation if loaded from a file.
-        if is_fair(&scenario) && TunedScenario::parse(&scenario.text()).is_ok() {
+        if is_fair(&scenario) && Scenario::parse(&scenario.text()).is_ok() {
             checked += 1;
             let violation = run_caught(&scenario, false).violation;
             assert_eq!(violation, None, "{}", scenario.text());
@@ -69,7 +69,7 @@ fn check_subsets(seeds: u64) {
 #[test]
 fn fault_budget_excludes_transfers_that_cannot_end_in_time() {
     let text = include_str!("../../regressions/slow_pull_keeps_ring_joint.ron");
-    let mut scenario = TunedScenario::parse(text).unwrap();
+    let mut scenario = Scenario::parse(text).unwrap();
     assert!(is_fair(&scenario));
     scenario.converge_within_ms = 120_000;
     // First the round trips are too slow, and then the timer.
@@ -93,7 +93,7 @@ fn shrinker_removes_irrelevant_operations_first() {
         .iter()
         .find(|operation| operation.action.written().flatten().is_some());
     let culprit = &written.unwrap().action;
-    let run = |scenario: &TunedScenario, _| {
+    let run = |scenario: &Scenario, _| {
         let fails = scenario.operations.iter().any(|operation| operation.action == *culprit);
         let violation = fails.then(|| Violation::new("P0", "the culprit was written".to_string()));
         Verdict { violation, ..Verdict::default() }
@@ -114,7 +114,7 @@ fn shrinker_shortens_keys_and_values_and_drops_ttls() {
     let key = "{tag}a long key".to_string();
     let value = format!("culprit{}", ".".repeat(99));
     scenario.operations[0].action = Action::PutFor(key, value, 7, Level::Quorum);
-    let run = |scenario: &TunedScenario, _| {
+    let run = |scenario: &Scenario, _| {
         let mut values =
             scenario.operations.iter().filter_map(|operation| operation.action.written().flatten());
         let fails = values.any(|value| value.starts_with("culprit"));
@@ -133,7 +133,7 @@ fn shrunk_trace_fits_a_screen() {
     for (name, event) in
         [("stale_read", "stale read at one"), ("lost_update", "lost update between coordinators")]
     {
-        let run = |scenario: &TunedScenario, keep_text| {
+        let run = |scenario: &Scenario, keep_text| {
             let mut verdict = run_caught(scenario, keep_text);
             if verdict.tally.count(Topic::Event, event) > 0 {
                 let mut actions = scenario.operations.iter().map(|operation| &operation.action);
@@ -149,7 +149,7 @@ fn shrunk_trace_fits_a_screen() {
             candidate.changes.is_empty() && run(candidate, false).violation.is_some()
         });
         let small = shrink(&large.unwrap(), AMPLE_BUDGET, run, |_| {}).unwrap();
-        let trace = story::<Store>(&untuned(&small.scenario), &run(&small.scenario, true), 100);
+        let trace = story::<Store>(&small.scenario, &run(&small.scenario, true), 100);
         assert!(small.is_done, "{trace}");
         assert!(trace.lines().count() <= 50, "{trace}");
         assert!(trace.starts_with("scenario: "), "no seed replays a shrunk scenario\n{trace}");

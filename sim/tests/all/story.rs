@@ -25,7 +25,7 @@ use sim::{
     generate::{self, Fixed},
     judge::Held,
     runner::nodes::run,
-    scenario::{Action, TunedScenario, untuned},
+    scenario::{Action, Scenario},
     system::{Answer, Done, Happened, Outcome, Store, Verdict, version as version_of},
     text::versions::true_time,
 };
@@ -55,7 +55,7 @@ fn done(node: u32, action: Action, times: (u64, u64), outcome: Outcome) -> Done 
 }
 
 /// Builds a run in which n1 writes to itself and n2, its message to n3 is lost, and a read sees only n3.
-fn missed_write() -> (TunedScenario, Verdict) {
+fn missed_write() -> (Scenario, Verdict) {
     let key = || Key::trusted("k");
     let old = record(1_000, 2, "v0");
     let new = record(20_000, 1, "v1");
@@ -160,7 +160,7 @@ fn missed_write() -> (TunedScenario, Verdict) {
 #[test]
 fn failure_trace_is_chronological_with_short_names() {
     let (scenario, verdict) = missed_write();
-    insta::assert_snapshot!(story::<Store>(&untuned(&scenario), &verdict, WIDTH));
+    insta::assert_snapshot!(story::<Store>(&scenario, &verdict, WIDTH));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn passing_trace_names_the_keys() {
     let (scenario, mut verdict) = missed_write();
     verdict.violation = None;
     verdict.held = Vec::new();
-    insta::assert_snapshot!(story::<Store>(&untuned(&scenario), &verdict, WIDTH));
+    insta::assert_snapshot!(story::<Store>(&scenario, &verdict, WIDTH));
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn trace_omits_faults_of_unstarted_processes() {
         (30_000, Happened::FaultEnded(pause(4))),
         (40_000, Happened::FaultEnded(pause(1))),
     ];
-    let story = story::<Store>(&untuned(&scenario), &verdict, WIDTH);
+    let story = story::<Store>(&scenario, &verdict, WIDTH);
     for (node, is_shown) in [(1, true), (4, false)] {
         let texts = [pause(node).beginning(), pause(node).ending()];
         assert_eq!(texts.map(|text| story.contains(&text)), [is_shown; 2], "{story}");
@@ -197,7 +197,7 @@ fn story_with(events: Vec<(u64, Happened)>) -> String {
     let (scenario, mut verdict) = missed_write();
     verdict.told.extend(events);
     verdict.told.sort_by_key(|(at, _)| *at);
-    story::<Store>(&untuned(&scenario), &verdict, 200)
+    story::<Store>(&scenario, &verdict, 200)
 }
 
 fn append(node: u32, position: u64, entry: Entry) -> Happened {
@@ -259,7 +259,7 @@ fn nodes_report_their_ring_as_their_status() {
 fn json_trace_has_structured_requests_and_outcomes() {
     let scenario = generate::scenario(7, &Fixed::default());
     let verdict = run(&scenario, true);
-    let trace = json::<Store>(&untuned(&scenario), &verdict);
+    let trace = json::<Store>(&scenario, &verdict);
     let history = trace["history"].as_array().unwrap();
     assert_eq!(history.len(), verdict.history.len());
     let mut outcome_kinds = BTreeSet::new();
@@ -307,7 +307,7 @@ fn trace_is_bounded_ordered_and_free_of_debug_output() {
         let key = done.action.key().to_string();
         let what = format!("op {index} is marked as a violation by this test");
         verdict.violation = Some(Violation::new("P3", what).shown_by(&key, &[index]));
-        let text = story::<Store>(&untuned(&scenario), &verdict, WIDTH);
+        let text = story::<Store>(&scenario, &verdict, WIDTH);
         assert!(text.starts_with(&format!("seed {seed}: ")), "{text}");
         let failure_line = text.lines().rev().find(|line| line.starts_with("FAILED ")).unwrap();
         assert!(

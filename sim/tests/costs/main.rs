@@ -17,7 +17,7 @@ use sim::{
     commands::traffic::{Meter, idle},
     generate::{self, Fixed},
     runner::nodes::run_metered,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
     system::Verdict,
 };
 
@@ -34,7 +34,7 @@ const KEYS: u32 = 10;
 type Counts = BTreeMap<String, u64>;
 
 /// Runs a scenario and counts the messages of each kind from `from_us` on.
-fn run_counting_messages(scenario: &TunedScenario, from_us: u64) -> (Verdict, Counts) {
+fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
     let meter = Rc::new(RefCell::new(Meter::new(from_us)));
     let shared_meter = meter.clone();
     let verdict =
@@ -81,8 +81,8 @@ fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) 
 
 /// Builds a small cluster whose clients write their keys and later apply an action to each. Message bounds are low, so
 /// that the limits of a large cluster are reached here too.
-fn small_cluster(later: impl Fn(String) -> Action) -> TunedScenario {
-    let mut scenario = TunedScenario { seed: 1, ..idle(MEMBERS) };
+fn small_cluster(later: impl Fn(String) -> Action) -> Scenario {
+    let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
     scenario.cluster.replication = 3;
     scenario.cluster.slots = 64;
     let bounds = Bounds {
@@ -120,17 +120,17 @@ fn small_cluster(later: impl Fn(String) -> Action) -> TunedScenario {
 }
 
 /// Returns named scenarios that each isolate one event, with no randomness.
-fn single_event_scenarios() -> Vec<(&'static str, TunedScenario)> {
+fn single_event_scenarios() -> Vec<(&'static str, Scenario)> {
     let writes = || small_cluster(|key| Action::Put(key, "second".into(), Level::Quorum));
     let reads = || small_cluster(|key| Action::Get(key, Level::Quorum));
     let changes =
-        |kind| TunedScenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
+        |kind| Scenario { changes: vec![ChangeAsked { at_ms: EVENT_AT_MS, kind }], ..reads() };
     let with_fault = |kind| {
         let fault = Fault { at_ms: EVENT_AT_MS, for_ms: 5_000, kind };
-        TunedScenario { faults: vec![fault], ..writes() }
+        Scenario { faults: vec![fault], ..writes() }
     };
     vec![
-        ("nothing", TunedScenario { operations: Vec::new(), ..idle(IDLE) }),
+        ("nothing", Scenario { operations: Vec::new(), ..idle(IDLE) }),
         ("reads", reads()),
         ("writes", writes()),
         ("deletes", small_cluster(|key| Action::Delete(key, Level::Quorum))),
@@ -150,7 +150,7 @@ fn single_event_scenarios() -> Vec<(&'static str, TunedScenario)> {
 }
 
 /// Returns scenarios of batches and of conditional commands, in which all clients use one coordinator.
-fn contended_scenarios() -> Vec<(&'static str, TunedScenario)> {
+fn contended_scenarios() -> Vec<(&'static str, Scenario)> {
     let at_one_node = |later: fn(String) -> Action| {
         let mut scenario = small_cluster(later);
         for operation in scenario.operations.iter_mut() {
@@ -243,7 +243,7 @@ fn costs_under_load_and_faults_match_baseline() {
 #[test]
 fn tombstone_gc_keeps_up_with_a_burst_of_short_lived_keys() {
     const BURST: u32 = 2_000;
-    let mut scenario = TunedScenario { seed: 1, ..idle(MEMBERS) };
+    let mut scenario = Scenario { seed: 1, ..idle(MEMBERS) };
     scenario.cluster.replication = 3;
     scenario.cluster.slots = 256;
     let config = &mut scenario.cluster.config;

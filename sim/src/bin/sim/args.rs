@@ -22,7 +22,7 @@ use sim::{
     coverage::{CapacityEvent, Sometimes, ZoneEvent},
     generate::{self, Fixed},
     runner::World,
-    scenario::{Plan, TunedScenario, file},
+    scenario::{Plan, Scenario, file},
     servers,
 };
 
@@ -78,7 +78,7 @@ struct FixedArgs {
 
 impl FixedArgs {
     /// Generates the scenario of a seed, before it is fitted.
-    fn scenario(&self, seed: u64, world: World) -> TunedScenario {
+    fn scenario(&self, seed: u64, world: World) -> Scenario {
         if self.dense {
             let scenario = generate::dense::scenario(seed);
             return if self.zones { generate::zones::add(scenario) } else { scenario };
@@ -97,15 +97,12 @@ impl FixedArgs {
     /// Returns the plan of a seed, fitted to a simulation.
     fn plan(&self, seed: u64, world: World) -> Plan {
         if self.runbook {
-            return World::Full.fit_tuned(generate::runbook::scenario(seed)).into();
+            return World::Full.fit(generate::runbook::scenario(seed)).into();
         }
 
         let scenario = self.scenario(seed, world);
-        let scenario = if self.edge_cases {
-            world.fit_with_edge_cases(scenario)
-        } else {
-            world.fit_tuned(scenario)
-        };
+        let scenario =
+            if self.edge_cases { world.fit_with_edge_cases(scenario) } else { world.fit(scenario) };
 
         if self.aimed { harness::low_level::aimed::plan(scenario) } else { scenario.into() }
     }
@@ -320,7 +317,7 @@ impl WhichArgs {
     pub fn scenario(&self) -> Result<(World, Plan)> {
         let scenario = match (self.seed, &self.file) {
             (Some(seed), _) => self.fixed.plan(seed, self.world.world.unwrap_or_default()),
-            (None, Some(path)) => file::read_plan(path)?,
+            (None, Some(path)) => file::read(path)?,
             (None, None) => anyhow::bail!("give a seed or a scenario file"),
         };
 
@@ -341,7 +338,7 @@ impl WhichArgs {
             servers::check_commands(&scenario)?;
         }
 
-        let fitted = world.fit_tuned((*scenario).clone());
+        let fitted = world.fit((*scenario).clone());
         if self.file.is_some() {
             report_skipped_parts(&scenario, &fitted);
         }
@@ -350,13 +347,13 @@ impl WhichArgs {
 }
 
 /// Counts the faults and ring changes of all kinds.
-fn fault_count(scenario: &TunedScenario) -> usize {
+fn fault_count(scenario: &Scenario) -> usize {
     let listed = scenario.faults.len() + scenario.changes.len() + scenario.cut_off.len();
     if scenario.stale.is_some() { listed + 1 } else { listed }
 }
 
 /// Prints a note on each part of a file that has no effect in the scenario that runs.
-fn report_skipped_parts(file: &TunedScenario, fitted: &TunedScenario) {
+fn report_skipped_parts(file: &Scenario, fitted: &Scenario) {
     for (what, count) in [
         ("faults and changes", fault_count(file).saturating_sub(fault_count(fitted))),
         ("operations", file.operations.len().saturating_sub(fitted.operations.len())),

@@ -4,11 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use harness::low_level::story::timeline;
-use sim::{
-    commands::failed_seeds,
-    scenario::{file, untuned},
-    system::Store,
-};
+use sim::{commands::failed_seeds, scenario::file, system::Store};
 
 use crate::mix::Part;
 
@@ -30,6 +26,6 @@ pub fn write(parts: &[Part]) -> Result<PathBuf> {
     let keep_text = true;
     let verdict = settings.world().run_plan(&plan, keep_text);
     let path = failed_seeds::file("quick.html")?;
-    file::write(&path, &timeline::html::<Store>(&untuned(&plan), &verdict))?;
+    file::write(&path, &timeline::html::<Store>(&plan, &verdict))?;
     Ok(path)
 }

@@ -8,7 +8,7 @@ use harness::low_level::{story, tally::Topic, text};
 use serde_json::json;
 use sim::{
     generate,
-    scenario::{file, untuned},
+    scenario::file,
     system::Store,
     watchdog::{self, RUNAWAY},
 };
@@ -56,17 +56,16 @@ pub fn run(args: &ReplayArgs) -> Result<bool> {
     if let (Some(path), Some(text)) = (log, &verdict.text) {
         file::write(path, text)?;
     }
-    let base = untuned(&scenario);
     if let Some(path) = html {
-        file::write(path, &story::timeline::html::<Store>(&base, &verdict))?;
+        file::write(path, &story::timeline::html::<Store>(&scenario, &verdict))?;
     }
 
     if *json {
-        text::print(&format!("{:#}", story::json::<Store>(&base, &verdict)))?;
+        text::print(&format!("{:#}", story::json::<Store>(&scenario, &verdict)))?;
     } else if let Some(file) = &which.file {
-        text::print(&story::story_of_file::<Store>(file, &base, &verdict, text::width()))?;
+        text::print(&story::story_of_file::<Store>(file, &scenario, &verdict, text::width()))?;
     } else {
-        text::print(&story::story::<Store>(&base, &verdict, text::width()))?;
+        text::print(&story::story::<Store>(&scenario, &verdict, text::width()))?;
     }
 
     // A pass would mislead if the scenario's drill was skipped. A drill that ran is tallied as a fault.

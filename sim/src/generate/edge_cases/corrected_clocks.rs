@@ -19,7 +19,7 @@ use crate::{
         workload::unused_client,
     },
     scenario::{
-        Action, ChangeAsked, ChangeKind, Operation, TunedScenario,
+        Action, ChangeAsked, ChangeKind, Operation, Scenario,
         clock_error::{RETURN_MS, exchange_ms},
     },
 };
@@ -45,7 +45,7 @@ const SHORT_GRACE: Micros = Micros::from_millis(60_000);
 const KEYS: u32 = 3;
 
 /// Appends the episode to a scenario. Returns `None` if members join or leave, whose clocks would not be wrong.
-pub(super) fn add(scenario: &TunedScenario, random: &mut Random) -> Option<TunedScenario> {
+pub(super) fn add(scenario: &Scenario, random: &mut Random) -> Option<Scenario> {
     let has_fixed_members = scenario.changes.is_empty() && scenario.cut_off.is_empty();
     if !has_fixed_members {
         return None;
@@ -60,7 +60,7 @@ pub(super) fn add(scenario: &TunedScenario, random: &mut Random) -> Option<Tuned
 
 /// A scenario to which the episode is being added.
 struct Episode<'a> {
-    scenario: TunedScenario,
+    scenario: Scenario,
     random: &'a mut Random,
     /// The time up to which it has been written.
     now_ms: u64,
@@ -72,7 +72,7 @@ struct Episode<'a> {
 
 impl<'a> Episode<'a> {
     /// Ends the scenario's own faults, and draws the error.
-    fn after(mut scenario: TunedScenario, random: &'a mut Random) -> Self {
+    fn after(mut scenario: Scenario, random: &'a mut Random) -> Self {
         let now_ms = scenario.heal_at_ms;
         scenario.faults.retain(|fault| !matches!(fault.kind, FaultKind::ClockJump(..)));
         scenario.faults.retain(|fault| fault.at_ms < now_ms);
@@ -182,7 +182,7 @@ impl<'a> Episode<'a> {
     }
 
     /// Uses every key once more, and lets the run heal.
-    fn finish(mut self) -> TunedScenario {
+    fn finish(mut self) -> Scenario {
         self.read_keys("ttl");
         self.read_keys("plain");
         self.send_commands();

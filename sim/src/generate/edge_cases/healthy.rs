@@ -11,7 +11,7 @@ use crate::{
         draft::{Clients, Draft, Size},
         workload::Mix,
     },
-    scenario::{TunedScenario, Tuning, healthy},
+    scenario::{Scenario, Tuning, healthy},
 };
 
 /// By this time the nodes have measured each other's clocks.
@@ -35,7 +35,7 @@ const SIZES: [Size; 5] = [
 ];
 
 /// Generates the scenario of a seed.
-pub(super) fn scenario(seed: u64) -> TunedScenario {
+pub(super) fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "healthy cluster");
     let mut draft = Draft::quiet(seed, random);
     draft.pick_size(&SIZES, random);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use harness::Random;
 
-use crate::{compat::conditional_key, scenario::TunedScenario};
+use crate::{compat::conditional_key, scenario::Scenario};
 
 /// Keys that code may mishandle. A *hash tag* is the text between the first `{` and the next `}`, and decides the slot.
 const UNUSUAL_KEYS: [&str; 22] = [
@@ -40,7 +40,7 @@ const UNUSUAL_KEYS: [&str; 22] = [
 ];
 
 /// Gives each key a different unusual name. Once the names run out, the remaining keys keep theirs.
-pub(super) fn make_unusual(scenario: &mut TunedScenario, random: &mut Random) {
+pub(super) fn make_unusual(scenario: &mut Scenario, random: &mut Random) {
     let mut unused = UNUSUAL_KEYS.map(String::from).to_vec();
     // The limit counts characters, so these have the most bytes.
     let max_length = scenario.cluster.config.limits.key;
@@ -63,7 +63,7 @@ pub(super) fn make_unusual(scenario: &mut TunedScenario, random: &mut Random) {
 }
 
 /// Moves all keys to one slot, so that plain writes and the conditional commands on several keys meet in one register.
-pub(super) fn share_one_slot(scenario: &mut TunedScenario) {
+pub(super) fn share_one_slot(scenario: &mut Scenario) {
     rename(scenario, |number, is_conditional| {
         let name = format!("{{shared}}{number}");
         Some(if is_conditional { conditional_key(name) } else { name })
@@ -72,7 +72,7 @@ pub(super) fn share_one_slot(scenario: &mut TunedScenario) {
 
 /// Renames each key for which `new_name` has a name, which must be unique. It gets the key's number, and whether the key is one
 /// of conditional commands.
-fn rename(scenario: &mut TunedScenario, mut new_name: impl FnMut(usize, bool) -> Option<String>) {
+fn rename(scenario: &mut Scenario, mut new_name: impl FnMut(usize, bool) -> Option<String>) {
     // Maps each key seen so far to its new name, or to `None` if it keeps the old one.
     let mut names = BTreeMap::new();
     for operation in &mut scenario.operations {

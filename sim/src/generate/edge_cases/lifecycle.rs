@@ -22,7 +22,7 @@ use crate::{
         workload::Mix,
     },
     scenario::{
-        ChangeAsked, ChangeKind, Drill, Storage, TunedScenario, Tuning, edge_cases::GracefulStop,
+        ChangeAsked, ChangeKind, Drill, Scenario, Storage, Tuning, edge_cases::GracefulStop,
     },
 };
 
@@ -142,7 +142,7 @@ impl Script {
 }
 
 /// Generates the scripted scenario of a seed, if it has one.
-pub(super) fn scenario(seed: u64) -> Option<TunedScenario> {
+pub(super) fn scenario(seed: u64) -> Option<Scenario> {
     let script = Script::of(seed)?;
     let random = &mut Random::new(seed, "lifecycle");
     let mut scenario = draft(script, seed, random).finish(random);
@@ -187,7 +187,7 @@ fn draft(script: Script, seed: u64, random: &mut Random) -> Draft {
 }
 
 /// Completes a scripted scenario once it is fitted to full servers. Returns false for any other scenario.
-pub(super) fn tune(scenario: &mut TunedScenario) -> bool {
+pub(super) fn tune(scenario: &mut Scenario) -> bool {
     let Some(script) = Script::of(scenario.seed) else { return false };
     override_tuning(&mut scenario.cluster.tuning, script);
 

@@ -11,7 +11,7 @@ use harness::{
     },
 };
 
-use crate::scenario::TunedScenario;
+use crate::scenario::Scenario;
 
 /// A gap that outlasts the timeouts of up to 5 s, such as those of handshakes and batches.
 pub(super) const SHORT_MS: u64 = 6_000;
@@ -29,7 +29,7 @@ const REQUESTS_IN_GAP: u64 = 3;
 const MID_CHANGE_MS: u64 = 20;
 
 /// Inserts a gap during a fault or right after a ring change, and adds a fault if none is active then.
-pub(super) fn add(mut scenario: TunedScenario, gap_ms: u64, random: &mut Random) -> TunedScenario {
+pub(super) fn add(mut scenario: Scenario, gap_ms: u64, random: &mut Random) -> Scenario {
     let at_ms = draw_gap_start(&scenario, random);
 
     let is_active = |fault: &Fault| (fault.at_ms..fault.at_ms + fault.for_ms).contains(&at_ms);
@@ -59,7 +59,7 @@ pub(super) fn add(mut scenario: TunedScenario, gap_ms: u64, random: &mut Random)
 }
 
 /// Draws a time before healing: in the middle of a fault, right after a ring change, or at random.
-fn draw_gap_start(scenario: &TunedScenario, random: &mut Random) -> u64 {
+fn draw_gap_start(scenario: &Scenario, random: &mut Random) -> u64 {
     let mut moments = Vec::new();
     for fault in &scenario.faults {
         moments.push(fault.at_ms + fault.for_ms / 2);
@@ -83,7 +83,7 @@ struct Client {
 }
 
 /// Delays everything after `at_ms` by `gap_ms`.
-pub(super) fn insert_gap(scenario: &mut TunedScenario, at_ms: u64, gap_ms: u64) {
+pub(super) fn insert_gap(scenario: &mut Scenario, at_ms: u64, gap_ms: u64) {
     let shifted = |time: u64| if time > at_ms { time + gap_ms } else { time };
     // Only the end of an active fault moves, so the fault grows by the gap.
     for fault in &mut scenario.faults {

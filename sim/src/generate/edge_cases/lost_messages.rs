@@ -7,7 +7,7 @@ use strum::VariantArray as _;
 
 use crate::{
     scenario::{
-        TunedScenario,
+        Scenario,
         edge_cases::{LostMessages, MessageKind},
     },
     system::message_filter::Delivery,
@@ -17,7 +17,7 @@ use crate::{
 const BRIEF_LOSS_MS: u64 = 500;
 
 /// Draws a loss that begins with one of `traffic`, which are the messages of the scenario's run without it.
-pub(crate) fn draw(scenario: &TunedScenario, traffic: &[Delivery]) -> Option<LostMessages> {
+pub(crate) fn draw(scenario: &Scenario, traffic: &[Delivery]) -> Option<LostMessages> {
     let random = &mut Random::new(scenario.seed, "lost messages");
     let mut by_kind: BTreeMap<MessageKind, Vec<Delivery>> = BTreeMap::new();
     for delivery in traffic.iter().filter(|delivery| delivery.at_ms < scenario.heal_at_ms) {

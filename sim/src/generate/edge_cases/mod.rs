@@ -15,7 +15,7 @@ use harness::{Random, low_level::swarm::pick};
 
 use self::long_outage::{LONG_MS, LONGEST_MS, MEDIUM_MS, SHORT_MS};
 use super::{fault_budget::is_fair, zones};
-use crate::scenario::{Storage, TunedScenario, World, edge_cases::GracefulStop};
+use crate::scenario::{Scenario, Storage, World, edge_cases::GracefulStop};
 
 /// The share of the seeds of bare nodes in which nothing goes wrong.
 const HEALTHY_SHARE: f64 = 0.04;
@@ -31,7 +31,7 @@ const SPREAD_TOKENS_SHARE: f64 = 0.5;
 const STOP_ALL_SHARE: f64 = 0.3;
 
 /// Adds the edge cases that both simulations have, before a scenario is fitted to `world`.
-pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
+pub(crate) fn add(mut scenario: Scenario, world: World) -> Scenario {
     let random = &mut Random::new(scenario.seed, "edge cases");
     // Some seeds replace their scenario with a special one.
     if world == World::Full
@@ -76,7 +76,7 @@ pub(crate) fn add(mut scenario: TunedScenario, world: World) -> TunedScenario {
 }
 
 /// In some seeds, adds a long outage, unless that exceeds the fault budget.
-fn add_long_outage(scenario: TunedScenario, world: World, random: &mut Random) -> TunedScenario {
+fn add_long_outage(scenario: Scenario, world: World, random: &mut Random) -> Scenario {
     // Each entry is equally likely, and zero stands for no outage. An idle second costs a full server far more than a
     // node, so its outages are shorter.
     let gaps_ms: &[u64] = match world {
@@ -93,7 +93,7 @@ fn add_long_outage(scenario: TunedScenario, world: World, random: &mut Random) -
 }
 
 /// Adds the edge cases of full servers to a scenario that is fitted to them.
-pub(crate) fn add_to_servers(scenario: &mut TunedScenario) {
+pub(crate) fn add_to_servers(scenario: &mut Scenario) {
     let random = &mut Random::new(scenario.seed, "edge cases of servers");
     let tuning = &mut scenario.cluster.tuning;
     // The shared slot applies only to the keys of the oracle's sessions.
@@ -108,7 +108,7 @@ pub(crate) fn add_to_servers(scenario: &mut TunedScenario) {
 }
 
 /// Stops one node gracefully, or all of them at once, if the scenario allows that.
-fn add_graceful_stops(scenario: &mut TunedScenario, random: &mut Random) {
+fn add_graceful_stops(scenario: &mut Scenario, random: &mut Random) {
     let nodes = scenario.cluster.nodes;
     let load_ms = scenario.heal_at_ms;
 
@@ -133,7 +133,7 @@ fn add_graceful_stops(scenario: &mut TunedScenario, random: &mut Random) {
 }
 
 /// Returns whether a fault of a scenario outlasts every timeout that `timeouts.txt` requires to fire.
-pub(crate) fn has_longest_outage(scenario: &TunedScenario) -> bool {
+pub(crate) fn has_longest_outage(scenario: &Scenario) -> bool {
     scenario.faults.iter().any(|fault| {
         let until_healed_ms = scenario.heal_at_ms.saturating_sub(fault.at_ms);
         fault.for_ms.min(until_healed_ms) >= LONGEST_MS

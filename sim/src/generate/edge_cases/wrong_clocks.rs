@@ -17,7 +17,7 @@ use kv::core::quorum::Level;
 use crate::{
     generate::{draft::Draft, workload::unused_client, zones},
     scenario::{
-        Action, ChangeAsked, ChangeKind, Operation, TunedScenario,
+        Action, ChangeAsked, ChangeKind, Operation, Scenario,
         reconfiguration::{Reconfiguration, ReconfigurationKind},
     },
 };
@@ -66,7 +66,7 @@ enum Victims {
 }
 
 /// Generates the scenario of a seed.
-pub(super) fn scenario(seed: u64) -> TunedScenario {
+pub(super) fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "wrong clocks");
     let victims = pick(&[Victims::Minority, Victims::Zone, Victims::Joiners], random);
     let mut scenario = quiet_cluster(seed, victims, random);
@@ -94,7 +94,7 @@ pub(super) fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// Draws a cluster without faults or clients.
-fn quiet_cluster(seed: u64, victims: Victims, random: &mut Random) -> TunedScenario {
+fn quiet_cluster(seed: u64, victims: Victims, random: &mut Random) -> Scenario {
     let sizes: &[u32] = match victims {
         Victims::Minority => &[5, 5, 8, 9, 15],
         Victims::Zone => &[6, 9, 15],
@@ -118,7 +118,7 @@ fn draw_minority(nodes: u32, random: &mut Random) -> Vec<u32> {
 }
 
 /// Gives the cluster three zones, and returns the members of one.
-fn add_zones(scenario: &mut TunedScenario, random: &mut Random) -> Vec<u32> {
+fn add_zones(scenario: &mut Scenario, random: &mut Random) -> Vec<u32> {
     let nodes = scenario.cluster.nodes;
     let sites = zones::sites(nodes, 3, random);
     let members = sites.zone_of(1, nodes);
@@ -129,7 +129,7 @@ fn add_zones(scenario: &mut TunedScenario, random: &mut Random) -> Vec<u32> {
 }
 
 /// Lets nodes join once their clocks are wrong, and returns them.
-fn add_joiners(scenario: &mut TunedScenario, count: u32) -> Vec<u32> {
+fn add_joiners(scenario: &mut Scenario, count: u32) -> Vec<u32> {
     let nodes = scenario.cluster.nodes;
     let joiners = Vec::from_iter(nodes + 1..=nodes + count);
 
@@ -144,12 +144,12 @@ fn smallest_majority_with(wrong: &[u32], nodes: u32) -> Vec<u32> {
 }
 
 /// Adds a fault that lasts as long as the error.
-fn add_fault(scenario: &mut TunedScenario, ClockError { at_ms, .. }: ClockError, kind: FaultKind) {
+fn add_fault(scenario: &mut Scenario, ClockError { at_ms, .. }: ClockError, kind: FaultKind) {
     scenario.faults.push(Fault { at_ms, for_ms: CORRECTED_AT_MS - at_ms, kind });
 }
 
 /// Writes the values early, writes through the wrong clocks late in the error, and reads the values after it.
-fn add_requests(scenario: &mut TunedScenario, wrong: &[u32], random: &mut Random) {
+fn add_requests(scenario: &mut Scenario, wrong: &[u32], random: &mut Random) {
     let members = Vec::from_iter(1..=scenario.cluster.nodes);
     let mut request = |nodes: &[u32], at_ms: u64, action| {
         let client = unused_client(&scenario.operations);

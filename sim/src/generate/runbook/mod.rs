@@ -32,7 +32,7 @@ use super::{
     tuning,
 };
 use crate::scenario::{
-    ServerSpec, Storage, TunedScenario, Tuning, World,
+    Scenario, ServerSpec, Storage, Tuning, World,
     reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
     runbook::{Command, Runbook, RunbookEvent, Step},
 };
@@ -58,7 +58,7 @@ const TIGHT_USED_PERCENT: u64 = 80;
 const COUNTER_SHARE: f64 = 0.6;
 
 /// Generates the scenario of a seed. The seed's remainder chooses the theme, so every range of seeds has all of them.
-pub fn scenario(seed: u64) -> TunedScenario {
+pub fn scenario(seed: u64) -> Scenario {
     let random = &mut Random::new(seed, "runbook");
     let theme = Theme::of(seed);
     let mut scenario = idle_servers(seed, random);
@@ -104,7 +104,7 @@ pub fn scenario(seed: u64) -> TunedScenario {
 }
 
 /// Returns a scenario of full servers whose links and disks are fast enough for the shortest request timeout.
-fn idle_servers(seed: u64, random: &mut Random) -> TunedScenario {
+fn idle_servers(seed: u64, random: &mut Random) -> Scenario {
     let mut draft = Draft::quiet(seed, random);
     draft.link.latency_us = (MIN_LATENCY_US, MAX_LATENCY_US);
     let mut scenario = draft.finish(random);

@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{
     checklist::Lifecycle,
-    scenario::{self, Storage, TunedScenario},
+    scenario::{self, Scenario, Storage},
     system::Happened,
 };
 
@@ -45,7 +45,7 @@ pub struct Cluster {
     pub network: Arc<Network>,
     recorder: Arc<Recorder>,
     /// The scenario's cluster configuration.
-    setup: scenario::TunedCluster,
+    setup: scenario::Cluster,
     /// The settings of the initial members, without their addresses.
     settings: Settings,
     /// The offset of each node's clock, starting with node 1.
@@ -83,7 +83,7 @@ struct OngoingPause {
 }
 
 /// Returns the settings of a scenario's initial members, without their addresses.
-fn initial_settings(setup: &scenario::TunedCluster) -> Settings {
+fn initial_settings(setup: &scenario::Cluster) -> Settings {
     let members = (1..=setup.nodes).map(peer_address).collect();
     let server = setup.tuning.server;
     let runbook = setup.tuning.runbook.as_ref();
@@ -120,7 +120,7 @@ fn initial_settings(setup: &scenario::TunedCluster) -> Settings {
 impl Cluster {
     /// Creates a cluster with no running nodes.
     pub fn new(
-        scenario: &TunedScenario,
+        scenario: &Scenario,
         network: Arc<Network>,
         recorder: Arc<Recorder>,
         dir: PathBuf,

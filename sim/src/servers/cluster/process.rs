@@ -67,7 +67,7 @@ impl Process {
     }
 
     /// Prepares for a start, which may use different settings than the last.
-    pub(super) fn prepare_start(&mut self, setup: &scenario::TunedCluster, node: u32) {
+    pub(super) fn prepare_start(&mut self, setup: &scenario::Cluster, node: u32) {
         self.stop.send_replace(false);
         self.has_reported_exit.store(false, Ordering::Relaxed);
         self.refusal = None;

@@ -11,7 +11,7 @@ use harness::{
 use kv::core::time::Micros;
 
 use crate::{
-    scenario::{ChangeKind, FullMemory, Ignored, MovedAddress, Storage, TunedScenario, Upgrade},
+    scenario::{ChangeKind, FullMemory, Ignored, MovedAddress, Scenario, Storage, Upgrade},
     servers::eligibility::is_possible,
 };
 
@@ -26,7 +26,7 @@ const MAX_LIMIT_BYTES: u64 = 32_768;
 const MAX_FULL_NODES: u32 = 6;
 
 /// Adds an upgrade, a moved address and full memory to a generated scenario, each in some seeds.
-pub fn add_server_faults(scenario: &mut TunedScenario) {
+pub fn add_server_faults(scenario: &mut Scenario) {
     if scenario.cluster.tuning.server.storage == Storage::Always && scenario.cluster.nodes > 1 {
         let is_reconfigured = !scenario.cluster.tuning.reconfigurations.is_empty();
         scenario.cluster.tuning.upgrade = if is_reconfigured { None } else { upgrade(scenario) };
@@ -53,12 +53,12 @@ pub fn add_server_faults(scenario: &mut TunedScenario) {
     scenario.cluster.drill = scenario.cluster.drill.filter(|drill| is_possible(*drill, scenario));
 }
 
-fn has_join(scenario: &TunedScenario) -> bool {
+fn has_join(scenario: &Scenario) -> bool {
     scenario.changes.iter().any(|change| change.kind == ChangeKind::Join)
 }
 
 /// Draws a rolling upgrade from the previous release, or none.
-fn upgrade(scenario: &TunedScenario) -> Option<Upgrade> {
+fn upgrade(scenario: &Scenario) -> Option<Upgrade> {
     let random = &mut Random::new(scenario.seed, "upgrade");
     if !random.random_bool(0.25) {
         return None;
@@ -75,7 +75,7 @@ fn upgrade(scenario: &TunedScenario) -> Option<Upgrade> {
 }
 
 /// Draws a restart of one node at a new peer address, in the first half of the load, or none.
-fn moved_address(scenario: &TunedScenario) -> Option<MovedAddress> {
+fn moved_address(scenario: &Scenario) -> Option<MovedAddress> {
     let random = &mut Random::new(scenario.seed, "moved address");
     let node = random.random_range(1..=scenario.cluster.nodes);
 
@@ -94,7 +94,7 @@ fn moved_address(scenario: &TunedScenario) -> Option<MovedAddress> {
 }
 
 /// Returns the size of the clients' data if each key has its largest value.
-fn max_dataset_bytes(scenario: &TunedScenario) -> u64 {
+fn max_dataset_bytes(scenario: &Scenario) -> u64 {
     let mut sizes = BTreeMap::new();
     for action in scenario.operations.iter().map(|operation| &operation.action) {
         // Only a put has a value.
@@ -107,7 +107,7 @@ fn max_dataset_bytes(scenario: &TunedScenario) -> u64 {
 }
 
 /// Draws a memory limit and the period of the load in which a client exceeds it, or none.
-fn full_memory(scenario: &TunedScenario) -> Option<FullMemory> {
+fn full_memory(scenario: &Scenario) -> Option<FullMemory> {
     let random = &mut Random::new(scenario.seed, "full memory");
     let cluster = &scenario.cluster;
     let max_bytes = HEADROOM_BYTES + max_dataset_bytes(scenario);

@@ -35,7 +35,7 @@ use super::{
     stalls::Stalls,
 };
 use crate::{
-    scenario::{ChangeKind, TunedScenario},
+    scenario::{ChangeKind, Scenario},
     system::Happened,
 };
 
@@ -62,7 +62,7 @@ struct Active<'a> {
 
 /// The fault injector of a run.
 pub struct Faults<'a> {
-    scenario: &'a TunedScenario,
+    scenario: &'a Scenario,
     cluster: Arc<Cluster>,
     network: Arc<Network>,
     recorder: Arc<Recorder>,
@@ -76,7 +76,7 @@ pub struct Faults<'a> {
 impl<'a> Faults<'a> {
     /// Creates an injector with no active faults.
     pub fn new(
-        scenario: &'a TunedScenario,
+        scenario: &'a Scenario,
         cluster: Arc<Cluster>,
         network: Arc<Network>,
         recorder: Arc<Recorder>,

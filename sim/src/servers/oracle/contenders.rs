@@ -23,7 +23,7 @@ use crate::{
         conditional::{self, Call},
         key_spec::Response,
     },
-    scenario::{TunedScenario, conditional::Op},
+    scenario::{Scenario, conditional::Op},
     servers::{
         client::{P15, reply_parser::Reply},
         cluster::Cluster,
@@ -62,7 +62,7 @@ fn keys() -> [String; 2] {
 
 /// Runs the contenders until the load ends, if the scenario has an oracle and its settings promise P19.
 pub fn contend(
-    scenario: &TunedScenario,
+    scenario: &Scenario,
     cluster: &Arc<Cluster>,
     recorder: &Arc<Recorder>,
 ) -> impl Future<Output = Result<(), Violation>> + use<> {

@@ -61,7 +61,7 @@ use super::{
 };
 use crate::{
     generate::keys::{Slots, in_slot},
-    scenario::{self, TunedScenario},
+    scenario::{self, Scenario},
 };
 
 /// The part of a key that marks it as the oracle's.
@@ -88,7 +88,7 @@ pub fn owns(key: &str) -> bool {
 pub struct Oracle {
     cluster: Arc<Cluster>,
     recorder: Arc<Recorder>,
-    setup: scenario::TunedCluster,
+    setup: scenario::Cluster,
     /// The duration of the load, unless its faults may lose acknowledged writes.
     load: Option<Duration>,
     /// The maximum skew of any clock.
@@ -127,7 +127,7 @@ pub struct Oracle {
 impl Oracle {
     /// Creates the oracle, if the scenario has one.
     pub fn of(
-        scenario: &TunedScenario,
+        scenario: &Scenario,
         cluster: &Arc<Cluster>,
         recorder: &Arc<Recorder>,
         skew_us: u64,

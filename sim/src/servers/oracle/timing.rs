@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::scenario::TunedScenario;
+use crate::scenario::Scenario;
 
 /// The shortest sleep of the simulated runtime.
 const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
@@ -28,7 +28,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    pub fn of(TunedScenario { cluster, network, .. }: &TunedScenario) -> Self {
+    pub fn of(Scenario { cluster, network, .. }: &Scenario) -> Self {
         let delay = |us| Duration::from_micros(us).max(TIMER_RESOLUTION);
         let (_, max_latency_us) = network.usual.latency_us;
         let (_, max_fsync_us) = cluster.sync_us;

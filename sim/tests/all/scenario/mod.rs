@@ -10,7 +10,7 @@ use kv::core::{quorum::Level, time::Micros};
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, TunedScenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
 };
 
 #[test]
@@ -18,7 +18,7 @@ fn scenario_round_trips_through_text() {
     for seed in 0..100 {
         for generate in [generate::scenario, generate::zones::scenario] {
             let scenario = generate(seed, &Fixed::default());
-            assert_eq!(TunedScenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
+            assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario, "seed {seed}");
         }
     }
 }
@@ -27,7 +27,7 @@ fn scenario_round_trips_through_text() {
 fn scenario_with_bom_and_crlf_reads_like_a_clean_one() {
     let scenario = generate::scenario(3, &Fixed::default());
     let text = format!("\u{feff}{}", scenario.text().replace('\n', "\r\n"));
-    assert_eq!(TunedScenario::parse(&text).unwrap(), scenario);
+    assert_eq!(Scenario::parse(&text).unwrap(), scenario);
 }
 
 #[test]
@@ -35,16 +35,16 @@ fn unsupported_file_version_is_rejected_first() {
     let scenario = generate::scenario(3, &Fixed::default());
     let text = scenario.text();
     let other = text.replacen("version: 1,", "version: 2, unheard_of: true,", 1);
-    let error = TunedScenario::parse(&other).unwrap_err().to_string();
+    let error = Scenario::parse(&other).unwrap_err().to_string();
     assert!(error.starts_with("line 2, "), "{error}");
     assert!(error.contains("has version 2"), "{error}");
-    assert_eq!(TunedScenario::parse(&text.replacen("version: 1,", "", 1)).unwrap(), scenario);
+    assert_eq!(Scenario::parse(&text.replacen("version: 1,", "", 1)).unwrap(), scenario);
 }
 
 #[test]
 fn parsed_scenario_runs_like_its_seed() {
     let scenario = generate::scenario(3, &Fixed::default());
-    let read = TunedScenario::parse(&scenario.text()).unwrap();
+    let read = Scenario::parse(&scenario.text()).unwrap();
     assert_eq!(run(&read, false).hash, run(&scenario, false).hash);
 }
 
@@ -55,13 +55,13 @@ fn parse_error_reports_line_and_column() {
     let error_after_edit = |from: &str, to: &str| {
         let text = good.replacen(from, to, 1);
         assert!(text != good, "{from:?} is missing from the text");
-        TunedScenario::parse(&text).unwrap_err().to_string()
+        Scenario::parse(&text).unwrap_err().to_string()
     };
     assert_eq!(error_after_edit("seed: 0,", "seed: x,"), "line 3, column 11: Expected integer");
     let unknown = error_after_edit("seed: 0,", "sede: 0,");
     assert!(unknown.starts_with("line 3, column 9: "), "{unknown}");
     assert!(unknown.contains("sede"), "{unknown}");
-    let truncated = TunedScenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
+    let truncated = Scenario::parse(&good[..good.len() / 2]).unwrap_err().to_string();
     assert!(truncated.starts_with("line "), "{truncated}");
     let nodes = error_after_edit("nodes: 4", "nodes: 0");
     assert_eq!(nodes, "line 5, column 16: cluster.nodes is 0, but must be from 1 to 100");
@@ -71,11 +71,10 @@ fn parse_error_reports_line_and_column() {
 #[test]
 fn out_of_range_values_are_rejected_by_name() {
     let good = generate::scenario(3, &Fixed { operations: Some(5), ..Fixed::default() });
-    let parse_error = |corrupt: &dyn Fn(&mut TunedScenario)| {
+    let parse_error = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         corrupt(&mut bad);
-        let error =
-            TunedScenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
+        let error = Scenario::parse(&bad.text()).expect_err("the scenario is invalid").to_string();
         match error.split_once(": ") {
             Some((location, error)) if location.starts_with("line ") => error.to_string(),
             _ => error,
@@ -117,15 +116,15 @@ fn out_of_range_values_are_rejected_by_name() {
 #[test]
 fn duplicate_values_and_unknown_nodes_are_rejected_with_location() {
     let fixed = Fixed { nodes: Some(3), operations: Some(5), ..Fixed::default() };
-    let good = TunedScenario { changes: Vec::new(), ..generate::scenario(3, &fixed) };
+    let good = Scenario { changes: Vec::new(), ..generate::scenario(3, &fixed) };
     let via_n1 = |operation| Operation { node: 1, ..operation };
     let operations = good.operations.into_iter().map(via_n1).collect();
-    let good = TunedScenario { operations, stale: None, cut_off: Vec::new(), ..good };
-    let parse_error = |corrupt: &dyn Fn(&mut TunedScenario)| {
+    let good = Scenario { operations, stale: None, cut_off: Vec::new(), ..good };
+    let parse_error = |corrupt: &dyn Fn(&mut Scenario)| {
         let mut bad = good.clone();
         corrupt(&mut bad);
         let text = bad.text();
-        let error = TunedScenario::parse(&text).expect_err("the scenario is invalid").to_string();
+        let error = Scenario::parse(&text).expect_err("the scenario is invalid").to_string();
         let line: usize = error["line ".len()..error.find(',').unwrap()].parse().unwrap();
         (text.lines().nth(line - 1).unwrap().trim().to_string(), error)
     };
@@ -151,7 +150,7 @@ fn duplicate_values_and_unknown_nodes_are_rejected_with_location() {
 #[test]
 fn invalid_script_is_rejected_or_reported() {
     let fixed = Fixed { nodes: Some(3), replication: Some(3), ..Fixed::default() };
-    let scripted = |script: Vec<Step>| TunedScenario {
+    let scripted = |script: Vec<Step>| Scenario {
         script,
         changes: Vec::new(),
         stale: None,
@@ -159,7 +158,7 @@ fn invalid_script_is_rejected_or_reported() {
         ..generate::scenario(1, &fixed)
     };
     let parse_error = |script| {
-        let error = TunedScenario::parse(&scripted(script).text()).unwrap_err().to_string();
+        let error = Scenario::parse(&scripted(script).text()).unwrap_err().to_string();
         error.split_once(": ").expect("the error has a location").1.to_string()
     };
     let wire = |to| Wire { from: 1, to, says: "write 9.9".into(), after: 0 };
@@ -246,8 +245,8 @@ fn invalid_input_exits_with_code_2() {
 }
 
 /// Returns `base` with these membership changes, and with no stale or cut-off nodes.
-fn with_changes(base: TunedScenario, changes: Vec<ChangeAsked>) -> TunedScenario {
-    TunedScenario { changes, stale: None, cut_off: Vec::new(), ..base }
+fn with_changes(base: Scenario, changes: Vec<ChangeAsked>) -> Scenario {
+    Scenario { changes, stale: None, cut_off: Vec::new(), ..base }
 }
 
 #[test]
@@ -257,7 +256,7 @@ fn liveness_tolerates_one_of_three_cut_off() {
     for seed in 0..10 {
         let base = with_changes(generate::scenario(seed, &fixed), Vec::new());
         let violated = |cut_off| {
-            let scenario = TunedScenario { cut_off, faults: Vec::new(), ..base.clone() };
+            let scenario = Scenario { cut_off, faults: Vec::new(), ..base.clone() };
             run(&scenario, false).violation.map(|violation| violation.property)
         };
         assert_eq!(violated(vec![2]), None, "seed {seed}");
@@ -309,7 +308,7 @@ fn unusual_membership_changes_pass() {
 fn replay_reports_unsupported_parts_of_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("edited.ron");
-    let replay = |world: &str, edit: &dyn Fn(&mut TunedScenario)| {
+    let replay = |world: &str, edit: &dyn Fn(&mut Scenario)| {
         let fixed = Fixed { nodes: Some(3), operations: Some(1), ..Fixed::default() };
         let mut scenario = with_changes(generate::scenario(0, &fixed), Vec::new());
         scenario.faults = Vec::new();
