@@ -260,6 +260,7 @@ impl Follower {
             }
             Given::Request(id, request) => Some(Event::Request(id, request)),
             Given::List(id, key) => Some(Event::List(id, key)),
+            Given::Conditional(..) => unreachable!("checked traces have no conditional command"),
             Given::Message(from, message) => Some(Event::Message(from, message)),
             Given::Timer(alarm) => Some(Event::Timer(alarm)),
         };
@@ -289,7 +290,7 @@ impl Follower {
     fn check_input(&mut self, recorded: &TraceStep) -> Result<(), MismatchReason> {
         match &recorded.given {
             Given::Start | Given::Crash => Ok(()),
-            Given::Request(id, _) | Given::List(id, _) => {
+            Given::Request(id, _) | Given::List(id, _) | Given::Conditional(id, ..) => {
                 let is_new = self.submitted.insert(*id);
                 if is_new { Ok(()) } else { Err(MismatchReason::AskedTwice(*id)) }
             }

@@ -18,7 +18,7 @@ use strum::{IntoStaticStr, VariantArray};
 
 use crate::{
     exemptions,
-    scenario::{Action, World, conditional::Op, edge_cases::MessageKind},
+    scenario::{Action, World, edge_cases::MessageKind},
 };
 
 /// The event of a run whose latencies were checked, because its cluster was healthy.
@@ -76,15 +76,12 @@ pub(crate) enum OperationKind {
 impl OperationKind {
     pub(crate) fn of(action: &Action) -> Self {
         match action {
-            // A conditional command travels as a put: see `crate::compat`.
-            Action::Put(..) => match Op::of(action) {
-                None | Some(Op::Set(_)) => Self::Put,
-                Some(_) => Self::Conditional,
-            },
+            Action::Put(..) => Self::Put,
             Action::PutFor(..) => Self::ExpiringPut,
             Action::Delete(..) => Self::Delete,
             Action::Get(..) => Self::Get,
             Action::List(_) => Self::Scan,
+            Action::Conditional(..) => Self::Conditional,
         }
     }
 

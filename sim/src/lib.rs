@@ -11,7 +11,6 @@ pub mod adapter;
 #[doc(hidden)]
 pub mod checklist;
 pub mod commands;
-mod compat;
 pub mod coverage;
 mod exemptions;
 pub mod generate;

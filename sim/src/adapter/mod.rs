@@ -4,3 +4,4 @@ pub mod disk;
 pub(crate) mod exchange;
 pub mod journal;
 pub mod ports;
+pub(crate) mod timer;

@@ -16,7 +16,10 @@ use kv::{
     node::{Alarm, Era, Outbox, Ports, Position},
 };
 
-use super::exchange::{Ballots, Exchange, monitored};
+use super::{
+    exchange::{Ballots, Exchange, monitored},
+    timer::Timer,
+};
 
 /// The ports of a simulated node.
 pub struct SimPorts<S: System> {
@@ -84,7 +87,7 @@ impl<S: System<Message = Box<Message>>> SimPorts<S> {
 
 impl<S> Ports for SimPorts<S>
 where
-    S: System<Timer = Alarm, Entry = Entry, Message = Box<Message>, Reply = Reply>,
+    S: System<Timer = Timer, Entry = Entry, Message = Box<Message>, Reply = Reply>,
 {
     /// A run has one thread, so it needs no atomics. A step that takes a lock twice panics instead of hanging the seed.
     type Lock<T> = RefCell<T>;
@@ -100,7 +103,7 @@ where
     fn set_timer(&self, alarm: Alarm, after: Micros) {
         // The scenario, and not the node, decides how long batches stay open.
         let after_us = if alarm == Alarm::Batches { self.defer_us } else { after.0 };
-        self.io.set_timer(alarm, after_us);
+        self.io.set_timer(Timer::Node(alarm), after_us);
     }
 
     fn defers_batches(&self) -> bool {

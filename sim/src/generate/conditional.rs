@@ -4,9 +4,9 @@ use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 
 use super::workload::unused_client;
-use crate::{
-    compat::conditional_key,
-    scenario::{Operation, Scenario, conditional::Op},
+use crate::scenario::{
+    Operation, Scenario,
+    conditional::{Op, conditional_key},
 };
 
 /// The distance between the unique values of two commands, which leaves a gap for increments.
@@ -91,7 +91,7 @@ fn add_clients(scenario: &mut Scenario, random: &mut Random) {
             unique += VALUE_STEP;
             let (key, workload) = pick(&keys, random);
             let (op, level) = workload.draw(unique, &mut last_set, random);
-            let action = op.to_action(key, unique, level);
+            let action = op.to_action(key, level);
 
             // A burst begins with each client's second command.
             let after_us = if !is_burst {

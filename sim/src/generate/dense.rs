@@ -24,9 +24,9 @@ use super::{
     journal, ring_changes, slow_member,
     workload::{Mix, unused_client},
 };
-use crate::{
-    compat::conditional_key,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::Op},
+use crate::scenario::{
+    Action, ChangeAsked, ChangeKind, Operation, Scenario,
+    conditional::{ConditionalOp, Op, conditional_key},
 };
 
 /// The time of the first burst. By then the nodes have measured their clocks, and most clusters allow conditional writes.
@@ -362,7 +362,7 @@ fn add_commands(
                     let ttl_ms = pick(&[20, 200], random);
                     Action::PutFor(key, value.to_string(), ttl_ms, level)
                 }
-                _ => op.to_action(key, unique, level),
+                _ => op.to_action(key, level),
             };
 
             let after_us = schedule.delay_us(turn, random);
@@ -376,7 +376,7 @@ fn add_commands(
 /// of the cluster that such commands need.
 fn add_upgrader(scenario: &mut Scenario, client: u32, key: &str) {
     for node in 1..=scenario.cluster.nodes {
-        let action = Op::Delete.to_action(key.to_string(), node, Level::Quorum);
+        let action = Action::Conditional(key.to_string(), ConditionalOp::Delete);
         scenario.operations.push(Operation { client, after_us: 20_000, node, action });
     }
 }

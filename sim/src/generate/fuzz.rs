@@ -75,7 +75,7 @@ impl Generator for Plans {
             // A compare-and-set expects the value of the previous edit.
             let mut last_set = unique - VALUE_STEP;
             let (op, level) = workload.draw(unique, &mut last_set, random);
-            return op.to_action(key, unique, level);
+            return op.to_action(key, level);
         }
 
         let value = format!("edit{edit}");

@@ -60,11 +60,7 @@ impl Shrinkable for Store {
         // Keys have different replicas, so try several short ones.
         for long in keys.iter().filter(|key| key.len() > 1) {
             for short in SHORT_KEYS.into_iter().filter(|short| !keys.contains(short)) {
-                simpler.push(with(&|action| {
-                    if action.key() == *long {
-                        *action.key_mut() = short.into();
-                    }
-                }));
+                simpler.push(with_plain_key(all, long, short));
             }
         }
         simpler
@@ -185,6 +181,23 @@ impl Candidates<'_> {
         self.offer(|cluster| cluster.config.bounds = defaults.bounds);
         self.offer(|cluster| cluster.config.sync_every = defaults.sync_every);
     }
+}
+
+/// Returns the operations with a key renamed to one without conditional commands. Its commands become puts.
+fn with_plain_key(all: &[Operation], old: &str, new: &str) -> Vec<Operation> {
+    let mut renamed = all.to_vec();
+    for (index, Operation { action, .. }) in renamed.iter_mut().enumerate() {
+        if action.key() != old {
+            continue;
+        }
+        match action {
+            Action::Conditional(..) => {
+                *action = Action::Put(new.into(), format!("command {index}"), action.level());
+            }
+            _ => *action.key_mut() = new.into(),
+        }
+    }
+    renamed
 }
 
 /// Removes the dots that pad a long value.

@@ -16,9 +16,9 @@ use kv::{
 };
 
 use super::draft::Draft;
-use crate::{
-    compat::conditional_key,
-    scenario::{Operation, Scenario, Tuning, conditional::Op},
+use crate::scenario::{
+    Action, Operation, Scenario, Tuning,
+    conditional::{ConditionalOp, conditional_key},
 };
 
 /// Enough clients for each healthy member of the largest cluster to have one.
@@ -94,14 +94,14 @@ fn add_clients(scenario: &mut Scenario, slow: u32, random: &mut Random) {
         let node = (slow + skipped_members) % nodes + 1;
 
         // The first conditional command makes the node propose the upgrade of the cluster that such commands need.
-        let action = Op::Delete.to_action(conditional_key("first"), client, Level::Quorum);
+        let action = Action::Conditional(conditional_key("first"), ConditionalOp::Delete);
         scenario.operations.push(Operation { client, after_us: START_US, node, action });
 
         let pauses =
             PHASES.iter().flat_map(|phase| std::iter::repeat_n(phase.pause_us, phase.increments));
         for (turn, pause_us) in pauses.enumerate() {
             let key = conditional_key(random.random_range(0..keys));
-            let action = Op::Increment.to_action(key, format!("{client}-{turn}"), Level::Quorum);
+            let action = Action::Conditional(key, ConditionalOp::Increment);
             let after_us = if turn == 0 { UPGRADE_US } else { pause_us };
             scenario.operations.push(Operation { client, after_us, node, action });
         }

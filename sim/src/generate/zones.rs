@@ -16,13 +16,10 @@ use kv::{
 };
 
 use super::{Fixed, draft::Draft, fault_budget::is_fair};
-use crate::{
-    compat::conditional_key,
-    scenario::{
-        Action, Operation, Scenario, Tuning,
-        conditional::Op,
-        reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
-    },
+use crate::scenario::{
+    Action, Operation, Scenario, Tuning,
+    conditional::{ConditionalOp, conditional_key},
+    reconfiguration::{Reconfiguration, ReconfigurationKind, Sites},
 };
 
 /// The further time for convergence that each reconfiguration gets.
@@ -204,10 +201,9 @@ fn add_clients(scenario: &mut Scenario, nodes: &[u32], random: &mut Random) {
     for client in 0..CLIENTS {
         for turn in 0..TURNS {
             let key = format!("k{}", random.random_range(0..KEYS));
-            let label = format!("{client}-{turn}");
             let action = match turn % 3 {
-                0 => Op::Increment.to_action(conditional_key(key), label, Level::Quorum),
-                1 => Action::Put(key, label, Level::Quorum),
+                0 => Action::Conditional(conditional_key(key), ConditionalOp::Increment),
+                1 => Action::Put(key, format!("{client}-{turn}"), Level::Quorum),
                 _ => Action::Get(key, Level::Quorum),
             };
 

@@ -15,9 +15,11 @@ use kv::{
 
 use super::StoreOperator;
 use crate::{
-    compat,
     properties::evidence,
-    scenario::{Action, conditional::Op},
+    scenario::{
+        Action,
+        conditional::{ConditionalOp, conditional_key},
+    },
     system::{Done, Store, inspect, records},
 };
 
@@ -137,9 +139,8 @@ impl StoreOperator {
 
         if self.audits_increments && self.current().has_conditional_writes() {
             for node in members.iter().take(AUDITED_COORDINATORS) {
-                let key = compat::conditional_key("audit");
-                let label = format!("by {node} among {among}");
-                requests.push((node.0, Op::Increment.to_action(key, label, Level::Quorum)));
+                let key = conditional_key("audit");
+                requests.push((node.0, Action::Conditional(key, ConditionalOp::Increment)));
             }
         }
 

@@ -6,10 +6,9 @@ use harness::low_level::world::World;
 use kv::core::ring::{Change, Ring};
 
 use crate::{
-    compat::RingRequest,
     coverage::ZoneEvent,
     scenario::{
-        Scenario,
+        AdminRequest, Scenario,
         reconfiguration::{Reconfiguration, ReconfigurationKind},
     },
     system::Store,
@@ -34,11 +33,11 @@ impl Reconfigurations {
     }
 
     /// Gives a joiner its placement, once the operator uses zones.
-    pub(super) fn with_placement(&self, change: Change) -> Change {
-        let Change::Join(joiner) = change else { return change };
+    pub(super) fn with_placement(&self, change: Change) -> AdminRequest {
+        let Change::Join(joiner) = change else { return AdminRequest::Change(change) };
         match self.rebalance.as_ref().and_then(|it| it.placement(joiner.instance as u32)) {
-            Some(placement) => RingRequest::Join(joiner, placement).to_change(),
-            None => Change::Join(joiner),
+            Some(placement) => AdminRequest::PlacedJoin(joiner, placement),
+            None => AdminRequest::Change(Change::Join(joiner)),
         }
     }
 }

@@ -16,7 +16,8 @@ use super::{
     schedule::PendingChange,
 };
 use crate::{
-    compat::RingRequest, coverage::Sometimes, scenario::reconfiguration::ReconfigurationKind,
+    coverage::Sometimes,
+    scenario::{AdminRequest, reconfiguration::ReconfigurationKind},
     system::Store,
 };
 
@@ -54,7 +55,7 @@ impl StoreOperator {
             next.at_ms = now_ms + RETRY_INTERVAL_US / 1_000;
             let members = Vec::from_iter(ring.states().keys());
             let member = members[self.random.random_range(0..members.len())];
-            world.change(member.0, RingRequest::Reconfigure(next.kind.clone()).to_change());
+            world.change(member.0, AdminRequest::Reconfigure(next.kind.clone()));
         }
     }
 
@@ -96,7 +97,7 @@ impl StoreOperator {
             // All other members are leaving, so that change must be cancelled first.
             Err(ChangeError::Last(_)) if pending.is_dead => {
                 let member = self.draw_member();
-                world.change(member.0, Change::Cancel(self.newest.epoch()));
+                world.change(member.0, AdminRequest::Change(Change::Cancel(self.newest.epoch())));
             }
             Err(_) => {
                 world.tally.sometimes(Sometimes::Refused);

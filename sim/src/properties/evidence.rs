@@ -183,7 +183,7 @@ fn add_unstored_writes(
                 written.entry(record).or_insert_with(|| Some(Value::trusted(value)));
                 may_be_unstored && may_have_expired(hosts, op, *ttl_ms)
             }
-            Action::Put(..) | Action::Get(..) | Action::List(_) => false,
+            Action::Put(..) | Action::Get(..) | Action::List(_) | Action::Conditional(..) => false,
         };
 
         // Such a write counts as purged once it is both acknowledged and below the GC horizon.

@@ -10,7 +10,7 @@ use harness::{
 
 use super::catalog::Guarantee;
 use crate::{
-    scenario::{Plan, Scenario, conditional::Op, healthy::is_quiet},
+    scenario::{Action, Plan, Scenario, conditional::ConditionalOp, healthy::is_quiet},
     system::Done,
 };
 
@@ -27,8 +27,9 @@ pub(crate) fn check(plan: &Plan, history: &[Done]) -> Result<(), Violation> {
     let Some((fault, slow)) = slow_member(plan) else { return Ok(()) };
     let end_us = (fault.at_us + fault.for_us).min(plan.heal_at_ms * 1_000);
 
-    let increments =
-        history.iter().filter(|op| op.node != slow && Op::of(&op.action) == Some(Op::Increment));
+    let increments = history.iter().filter(|op| {
+        op.node != slow && matches!(op.action, Action::Conditional(_, ConditionalOp::Increment))
+    });
     let before = increments.clone().filter(|op| op.returned_us.is_some_and(|at| at < fault.at_us));
     let after =
         increments.filter(|op| (fault.at_us + DETECTION_US..end_us).contains(&op.invoked_us));

@@ -1,5 +1,7 @@
 //! Conditional commands in scenarios and models.
 
+use std::fmt::Display;
+
 use kv::core::{
     conditional::{Command, Condition, Mode, Operation, Ttl, TtlCondition},
     types::{Key, Value},
@@ -7,9 +9,33 @@ use kv::core::{
 use serde::{Deserialize, Serialize};
 
 /// The start of the keys that conditional commands use. Only P19 checks their operations.
-pub const KEY_PREFIX: &str = "conditional:";
+const KEY_PREFIX: &str = "conditional:";
 
-/// A request to the key.
+/// A conditional command that a scenario's client can send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ConditionalOp {
+    /// `SET … NX`.
+    SetIfAbsent(i64),
+    /// `SET … IFEQ`: the expected value, and the new one.
+    SetIfEqual(i64, i64),
+    /// A delete with an exact count.
+    Delete,
+    /// `INCR`.
+    Increment,
+}
+
+impl From<ConditionalOp> for Op {
+    fn from(op: ConditionalOp) -> Self {
+        match op {
+            ConditionalOp::SetIfAbsent(new) => Self::SetIfAbsent(new),
+            ConditionalOp::SetIfEqual(old, new) => Self::SetIfEqual(old, new),
+            ConditionalOp::Delete => Self::Delete,
+            ConditionalOp::Increment => Self::Increment,
+        }
+    }
+}
+
+/// Any request to a key of conditional commands, as P19 and the models see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Op {
     /// A plain read.
@@ -55,6 +81,11 @@ impl Op {
 /// Returns the value that holds a number.
 pub fn value_of(number: i64) -> Value {
     Value::trusted(&number.to_string())
+}
+
+/// Returns a key for conditional commands.
+pub(crate) fn conditional_key(name: impl Display) -> String {
+    format!("{KEY_PREFIX}{name}")
 }
 
 /// Returns whether a key is one of conditional commands.

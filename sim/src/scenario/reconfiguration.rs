@@ -20,8 +20,9 @@ pub(crate) struct Reconfiguration {
     pub kind: ReconfigurationKind,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ReconfigurationKind {
+/// A change of zones, weights or limits.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ReconfigurationKind {
     /// The members get these sites, and so do later joiners.
     Rebalance(Sites),
     /// The limits rise to at least these.
@@ -31,9 +32,9 @@ pub(crate) enum ReconfigurationKind {
 }
 
 /// The zone number and the weight of n1, n2 and so on. The list repeats for further nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Sites(pub Vec<(u8, Weight)>);
+pub struct Sites(pub Vec<(u8, Weight)>);
 
 impl Sites {
     fn site(&self, node: u32) -> (u8, Weight) {

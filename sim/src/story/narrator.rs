@@ -16,7 +16,6 @@ use harness::{
 use kv::core::{
     message::{Body, KeyAnswer, Message, ShardBody},
     record::Version,
-    ring::Change,
     types::{NodeId, OpId},
 };
 use serde_json::{Value, json};
@@ -27,6 +26,7 @@ use crate::{
     judge::Held,
     properties::{Property, catalog},
     scenario::Action,
+    scenario::AdminRequest,
     system::{Answer, Done, Store, Verdict, version},
     text::{
         actions,
@@ -231,8 +231,8 @@ impl Narrator<Store> for StoreNarrator {
     }
 
     /// Returns the label and the text of the line for an operator's request.
-    fn change(&self, node: u32, change: &Change) -> (&'static str, String) {
-        ("ring", format!("operator -> n{node}: {}", actions::change(change)))
+    fn change(&self, node: u32, request: &AdminRequest) -> (&'static str, String) {
+        ("ring", format!("operator -> n{node}: {}", actions::admin_request(request)))
     }
 
     /// Links a coordinator's request to the marked operation that caused it.

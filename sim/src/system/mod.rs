@@ -33,12 +33,12 @@ use kv::{
         message::{Body, Message, ShardBody, TopologyBody},
         quorum::Level,
         record::{Record, Version},
-        ring::{Change, Ring},
+        ring::Ring,
         session::SeenVersions,
         time::Timestamp,
         types::{Epoch, Incarnation, Key, NodeId, Value},
     },
-    node::{Alarm, Era, Node, Ports as _, durability::recovery::Recovered},
+    node::{Era, Node, Ports as _, durability::recovery::Recovered},
     resp::ttl::Expiry,
 };
 
@@ -49,10 +49,9 @@ use self::{
     state_checks::{affected_shards, check_all, check_counts, check_digests, check_shards},
 };
 use crate::{
-    adapter::{journal, ports},
-    compat::SchedulerTimer,
+    adapter::{journal, ports, timer::Timer},
     coverage::Sometimes,
-    scenario::{Action, ChangeKind, Cluster},
+    scenario::{Action, AdminRequest, ChangeKind, Cluster},
     text::{entries, messages},
 };
 
@@ -121,7 +120,7 @@ impl System for Store {
     type Node = Running;
     /// Boxed, like requests, because the harness moves each one several times.
     type Message = Box<Message>;
-    type Timer = Alarm;
+    type Timer = Timer;
     type Entry = Entry;
     type Action = Action;
     /// A request, with the node's pause generation for its connection.
@@ -130,7 +129,7 @@ impl System for Store {
     type Answer = Answer;
     type Client = Client;
     type Wish = ChangeKind;
-    type Change = Change;
+    type Change = AdminRequest;
 
     fn start(
         setup: &Cluster,
@@ -268,8 +267,8 @@ impl System for Store {
         entries::entry(entry)
     }
 
-    fn show_timer(timer: &Alarm) -> String {
-        SchedulerTimer::of(*timer).map_or_else(|| timer.to_string(), |own| <&str>::from(own).into())
+    fn show_timer(timer: &Timer) -> String {
+        timer.to_string()
     }
 
     fn show_reply(reply: &Reply) -> String {
@@ -286,7 +285,7 @@ impl System for Store {
         messages::name(&message.body)
     }
 
-    fn timer_name(timer: &Alarm) -> String {
+    fn timer_name(timer: &Timer) -> String {
         timer.name()
     }
 
@@ -378,7 +377,7 @@ fn key_of(input: &Input<Store>) -> Option<Key> {
     match input {
         Input::Ask(_ticket, ask) => match ask.as_ref() {
             (Asked::Request(request), _era) => Some(request.key().clone()),
-            (Asked::List(key), _era) => Some(key.clone()),
+            (Asked::List(key) | Asked::Conditional(key, _), _era) => Some(key.clone()),
         },
         Input::Message(_, message) => messages::key_of(&message.body).cloned(),
         Input::Timer(_) | Input::Durable(_) | Input::Change(_) => None,
@@ -418,6 +417,7 @@ fn asked(action: &Action, now: Timestamp) -> Asked {
         Action::Delete(..) => Request::Put { key, value: None, level },
         Action::Get(..) => Request::Get { key, level, at_least: None },
         Action::List(_) => return Asked::List(key),
+        Action::Conditional(_, op) => return Asked::Conditional(key, *op),
     })
 }
 

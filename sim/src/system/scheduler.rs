@@ -17,12 +17,11 @@ use kv::{
         env::{Reply, Request},
         message::{Body, Message, ShardBody},
         record::scan_position,
-        ring::Change,
         shard::{LocalOutcome, LocalRequest, Shard},
         time::{Micros, Timestamp},
         types::{Key, NodeId, RequestId, Value},
     },
-    node::{Alarm, Batch, Era, FastPathOutcome, Node, Outbox, Ports},
+    node::{Batch, Era, FastPathOutcome, Node, Outbox, Ports},
 };
 
 use super::ring_requests;
@@ -30,12 +29,12 @@ use crate::{
     adapter::{
         exchange::{Exchange, monitored},
         ports::SimPorts,
+        timer::Timer,
     },
-    compat::{RingRequest, SchedulerTimer},
     coverage::Reached,
     scenario::{
-        Cluster, Scheduling,
-        conditional::{Op, value_of},
+        AdminRequest, Cluster, Scheduling,
+        conditional::{ConditionalOp, Op},
     },
 };
 
@@ -49,6 +48,8 @@ pub enum Asked {
     Request(Request),
     /// A scan of this key's slot, starting at its position.
     List(Key),
+    /// A conditional command on this key.
+    Conditional(Key, ConditionalOp),
 }
 
 /// A client's request that waits for the fast path.
@@ -80,7 +81,12 @@ pub(super) struct Scheduler<S: System> {
 
 impl<S> Scheduler<S>
 where
-    S: System<Message = Box<Message>, Timer = Alarm, Ask = Box<(Asked, Era)>, Change = Change>,
+    S: System<
+            Message = Box<Message>,
+            Timer = Timer,
+            Ask = Box<(Asked, Era)>,
+            Change = AdminRequest,
+        >,
     SimPorts<S>: Ports,
 {
     pub(super) fn new(setup: &Cluster, node: &Node<SimPorts<S>>) -> Self {
@@ -122,20 +128,21 @@ where
         input: Input<S>,
         io: &Io<S>,
     ) -> Option<Input<S>> {
-        if let Input::Timer(alarm) = input
-            && let Some(timer) = SchedulerTimer::of(alarm)
-        {
-            self.on_timer(node, timer, io);
-            return None;
-        }
-
         let is_batched = match &input {
+            Input::Timer(Timer::RunBatch) => {
+                self.run_inbox(node, io);
+                return None;
+            }
+            Input::Timer(Timer::EndPreemption) => {
+                self.end_preemption(node);
+                return None;
+            }
             // An invariant checks each clock measurement in a step of its own.
             Input::Message(_, message) => {
                 !matches!(message.body, Body::Shard(ShardBody::ProbeReply { .. }))
             }
             Input::Ask(..) => true,
-            Input::Timer(_) | Input::Durable(_) | Input::Change(_) => false,
+            Input::Timer(Timer::Node(_)) | Input::Durable(_) | Input::Change(_) => false,
         };
         if !is_batched || self.spec.batch_us == 0 {
             return Some(input);
@@ -143,27 +150,25 @@ where
 
         if self.inbox.is_empty() {
             let delay_us = self.random.random_range(0..=self.spec.batch_us);
-            io.set_timer(SchedulerTimer::RunBatch.alarm(), delay_us);
+            io.set_timer(Timer::RunBatch, delay_us);
         }
         self.inbox.push(input);
         None
     }
 
-    /// Runs the queued inputs, or releases the events that a preemption has held back.
-    fn on_timer(&mut self, node: &Node<SimPorts<S>>, timer: SchedulerTimer, io: &Io<S>) {
-        match timer {
-            SchedulerTimer::RunBatch => {
-                let inputs = std::mem::take(&mut self.inbox);
-                if inputs.len() > 1 {
-                    io.note(Reached::Batched.into());
-                }
-                self.run(node, inputs.into_iter(), io);
-            }
-            SchedulerTimer::EndPreemption => {
-                for mut outbox in self.preempted.drain(..) {
-                    node.flush(&mut outbox);
-                }
-            }
+    /// Runs the queued inputs.
+    fn run_inbox(&mut self, node: &Node<SimPorts<S>>, io: &Io<S>) {
+        let inputs = std::mem::take(&mut self.inbox);
+        if inputs.len() > 1 {
+            io.note(Reached::Batched.into());
+        }
+        self.run(node, inputs.into_iter(), io);
+    }
+
+    /// Releases the events that a preemption has held back.
+    fn end_preemption(&mut self, node: &Node<SimPorts<S>>) {
+        for mut outbox in self.preempted.drain(..) {
+            node.flush(&mut outbox);
         }
     }
 
@@ -197,13 +202,12 @@ where
                     batch_era = Some(era);
                     self.request(node, ticket, asked, &mut local);
                 }
-                Input::Timer(alarm) => node.timer(&mut self.batch, alarm),
+                Input::Timer(Timer::Node(alarm)) => node.timer(&mut self.batch, alarm),
+                Input::Timer(Timer::RunBatch | Timer::EndPreemption) => {
+                    unreachable!("`admit` takes the scheduler's timers")
+                }
                 Input::Durable(_) => node.durable(),
-                // The requests that `Change` has no variant for arrive encoded in one.
-                Input::Change(change) => match RingRequest::of(&change) {
-                    Some(request) => ring_requests::propose(node, request),
-                    None => node.change(change),
-                },
+                Input::Change(request) => ring_requests::propose(node, request),
             }
         }
 
@@ -261,7 +265,6 @@ where
         let id = RequestId(ticket);
         match asked {
             Asked::Request(request) => {
-                let Some(request) = self.plain_request(node, id, request) else { return };
                 let (_, shard) = node.locate(request.key());
                 let requested = Exchange::Requested { ticket, shard, request: request.clone() };
                 node.ports().exchanges().push(requested);
@@ -280,33 +283,22 @@ where
                 node.ports().exchanges().push(Exchange::ScanRequested { ticket, slot });
                 node.list(&mut self.batch, id, slot, scan_position(key.as_bytes()));
             }
+            Asked::Conditional(key, op) => self.command(node, id, key, op),
         }
     }
 
-    /// Returns a plain request, or adds the conditional command that it stands for to the batch.
+    /// Adds a conditional command to the batch.
     ///
     /// A simulated cluster starts without conditional writes, and the client that finds them missing acts as the operator.
     /// Every run with such commands thus includes the upgrade.
-    fn plain_request(
-        &mut self,
-        node: &Node<SimPorts<S>>,
-        id: RequestId,
-        request: Request,
-    ) -> Option<Request> {
-        // A scenario encodes the operations of the conditional workload as puts. Of those, `Set` is a plain write.
-        let Some(op) = Op::of_request(&request) else { return Some(request) };
-        let key = request.key().clone();
-        let level = request.level();
-        if let Op::Set(number) = op {
-            return Some(Request::Put { key, value: Some(value_of(number)), level });
-        }
-
+    fn command(&mut self, node: &Node<SimPorts<S>>, id: RequestId, key: Key, op: ConditionalOp) {
         if self.allows_conditional_writes && !node.has_conditional_writes() {
             node.enable_conditional_writes();
         }
+
         node.ports().exchanges().push(Exchange::Commanded { ticket: id.0, key: key.clone() });
-        node.command(&mut self.batch, id, op.command(key)?);
-        None
+        let command = Op::from(op).command(key).expect("the operation is conditional");
+        node.command(&mut self.batch, id, command);
     }
 
     /// Runs the requests for the fast path, and then the batch, which gets those that the fast path declined.
@@ -403,7 +395,7 @@ where
 
             io.note(Reached::Preempted.into());
             let delay_us = self.random.random_range(0..=self.spec.preempt_us);
-            io.set_timer(SchedulerTimer::EndPreemption.alarm(), delay_us);
+            io.set_timer(Timer::EndPreemption, delay_us);
         }
 
         self.preempted.push(std::mem::take(&mut self.outbox));

@@ -14,13 +14,13 @@ use kv::{
     node::{Alarm, Node, Ports},
 };
 
-use crate::reference;
+use crate::{adapter::timer::Timer, reference};
 
 /// Returns the shards that an input can affect without writing to the journal. A new ring needs no case here, because it is
 /// journaled before any shard receives it.
 pub(super) fn affected_shards<S>(input: &Input<S>, shard_count: usize) -> Range<usize>
 where
-    S: System<Message = Box<Message>, Timer = Alarm>,
+    S: System<Message = Box<Message>, Timer = Timer>,
 {
     let all = 0..shard_count;
     let none = 0..0;
@@ -29,9 +29,9 @@ where
 
     // The failure detector, with its timer and its SWIM messages, is separate from the shards.
     match input {
-        Input::Timer(alarm) => match *alarm {
-            Alarm::Shard(shard, _) => one(shard),
-            Alarm::Detector => none,
+        Input::Timer(timer) => match *timer {
+            Timer::Node(Alarm::Shard(shard, _)) => one(shard),
+            Timer::Node(Alarm::Detector) => none,
             _ => all,
         },
         Input::Message(_, message) => match &message.body {

@@ -15,6 +15,7 @@ use kv::{
 use strum::VariantArray as _;
 
 use super::{Asked, Store};
+use crate::{adapter::timer::Timer, scenario::conditional::ConditionalOp};
 
 /// The input of a step.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,6 +28,8 @@ pub enum Given {
     Request(RequestId, Request),
     /// A client requests a scan of this key's slot, starting at its position.
     List(RequestId, Key),
+    /// A client sends a conditional command on this key.
+    Conditional(RequestId, Key, ConditionalOp),
     /// A peer's message arrives.
     Message(NodeId, Message),
     /// A timer fires.
@@ -76,7 +79,8 @@ fn trace_step(step: RecordedStep<Store>) -> TraceStep {
     // Notes are recorded by name. Those that are not counters of the store are dropped.
     let counter_named =
         |name: &str| Counter::VARIANTS.iter().copied().find(|counter| counter.name() == name);
-    let timers = recorded.timers.into_iter().map(|(timer, after_us)| (timer, Micros(after_us)));
+    let timers =
+        recorded.timers.into_iter().map(|(timer, after_us)| (alarm(timer), Micros(after_us)));
     let messages = recorded.messages.into_iter().map(|(to, message)| (NodeId(to), *message));
     let replies = recorded.replies.into_iter().map(|(ticket, reply)| (RequestId(ticket), reply));
 
@@ -95,6 +99,11 @@ fn trace_step(step: RecordedStep<Store>) -> TraceStep {
     }
 }
 
+fn alarm(timer: Timer) -> Alarm {
+    let Timer::Node(alarm) = timer else { unreachable!("a recorded run has no scheduling") };
+    alarm
+}
+
 /// Converts the recorded cause of a step.
 fn given(given: harness::low_level::trace::StepCause<Store>) -> Given {
     use harness::low_level::trace::StepCause as Recorded;
@@ -105,8 +114,9 @@ fn given(given: harness::low_level::trace::StepCause<Store>) -> Given {
         Recorded::Input(Input::Ask(ticket, ask)) => match *ask {
             (Asked::Request(request), _era) => Given::Request(RequestId(ticket), request),
             (Asked::List(key), _era) => Given::List(RequestId(ticket), key),
+            (Asked::Conditional(key, op), _era) => Given::Conditional(RequestId(ticket), key, op),
         },
-        Recorded::Input(Input::Timer(alarm)) => Given::Timer(alarm),
+        Recorded::Input(Input::Timer(timer)) => Given::Timer(alarm(timer)),
         Recorded::Input(Input::Durable(upto)) => Given::Durable(upto),
         Recorded::Input(Input::Change(_)) => unreachable!("operator requests are not recorded"),
     }

@@ -6,34 +6,28 @@ use kv::core::{
     types::Limits,
 };
 
-use crate::{
-    compat::RingRequest,
-    scenario::{
-        Action,
-        reconfiguration::{ReconfigurationKind, Sites},
-    },
+use crate::scenario::{
+    Action, AdminRequest,
+    conditional::ConditionalOp,
+    reconfiguration::{ReconfigurationKind, Sites},
 };
 
-/// Describes a requested membership change.
-pub fn change(change: &Change) -> String {
-    // The requests that `Change` has no variant for arrive encoded in one.
-    if let Some(request) = RingRequest::of(change) {
-        return ring_request(&request);
+/// Describes an operator's request.
+pub fn admin_request(request: &AdminRequest) -> String {
+    match request {
+        AdminRequest::Change(member_change) => change(member_change),
+        AdminRequest::PlacedJoin(joiner, _placement) => format!("join {}", joiner.address),
+        AdminRequest::Reconfigure(kind) => reconfiguration(kind),
     }
+}
 
+fn change(change: &Change) -> String {
     match change {
         Change::Join(joiner) => format!("join {}", joiner.address),
         Change::Leave(node) => format!("leave {node}"),
         Change::Evict(node) => format!("evict {node}"),
         Change::Cancel(epoch) => format!("cancel the change of ring {}", epoch.0),
         Change::Client(node, client) => format!("set the client address of {node} to {client}"),
-    }
-}
-
-fn ring_request(request: &RingRequest) -> String {
-    match request {
-        RingRequest::Join(joiner, _placement) => format!("join {}", joiner.address),
-        RingRequest::Reconfigure(kind) => reconfiguration(kind),
     }
 }
 
@@ -93,6 +87,12 @@ pub fn action(action: &Action, with_key: bool) -> String {
         Action::Delete(..) => format!("delete{key} at {level}"),
         Action::Get(..) => format!("get{key} at {level}"),
         Action::List(_) => format!("scan{key}"),
+        Action::Conditional(_, op) => match op {
+            ConditionalOp::SetIfAbsent(new) => format!("set{key} to {new} if absent"),
+            ConditionalOp::SetIfEqual(old, new) => format!("set{key} to {new} if it is {old}"),
+            ConditionalOp::Delete => format!("delete{key} if present"),
+            ConditionalOp::Increment => format!("increment{key}"),
+        },
     }
 }
 
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn reconfiguration_is_described_in_words() {
         let weights = [1, 5].map(|weight| weight.try_into().unwrap());
-        let request = RingRequest::Reconfigure(ReconfigurationKind::Weights(weights.into()));
-        assert_eq!(change(&request.to_change()), "rebalance to the weights 1, 5");
+        let request = AdminRequest::Reconfigure(ReconfigurationKind::Weights(weights.into()));
+        assert_eq!(admin_request(&request), "rebalance to the weights 1, 5");
     }
 }

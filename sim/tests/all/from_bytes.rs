@@ -15,7 +15,7 @@ use proptest::{
 use sim::{
     commands::fuzz,
     generate::{self, Fixed, dense, focus, unfair},
-    scenario::{Action, ChangeName, Drill, Plan, Storage, World},
+    scenario::{Action, ChangeName, Drill, Plan, Storage, World, conditional::ConditionalOp},
 };
 use strum::{VariantArray as _, VariantNames as _};
 
@@ -77,10 +77,10 @@ fn kinds(plan: &Plan) -> BTreeSet<String> {
         .split('"')
         .step_by(2)
         .flat_map(|code| code.split(|c: char| !c.is_alphabetic() && c != '_'));
+    // In the text, these two have the names of ordinary actions.
     let commands = plan.operations.iter().filter_map(|operation| match &operation.action {
-        Action::Put(key, command, _) if key.starts_with("conditional:") => {
-            command.split(' ').next()
-        }
+        Action::Conditional(_, ConditionalOp::Delete) => Some("conditional delete"),
+        Action::Put(key, ..) if key.starts_with("conditional:") => Some("put beside commands"),
         _ => None,
     });
     let tuning = &plan.cluster.tuning;

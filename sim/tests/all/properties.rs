@@ -457,7 +457,7 @@ fn is_late(invocations: &[(Action, u64)], ms: u64) -> bool {
     let version = Version { timestamp: true_time(ms * 1_000), node: NodeId(1) };
     let value = match &invocations.last().unwrap().0 {
         Action::Put(_, value, _) => Some(Value::trusted(value)),
-        Action::PutFor(..) | Action::Delete(..) | Action::Get(..) | Action::List(_) => None,
+        _ => None,
     };
     let written = BTreeMap::from([((Key::trusted("k"), version), value)]);
     no_delayed_writes::check(&history, &written, &config).is_err()

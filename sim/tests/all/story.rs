@@ -25,7 +25,7 @@ use sim::{
     generate::{self, Fixed},
     judge::Held,
     runner::nodes::run,
-    scenario::{Action, Scenario},
+    scenario::{Action, AdminRequest, Scenario},
     system::{Answer, Done, Happened, Outcome, Store, Verdict, version as version_of},
     text::versions::true_time,
 };
@@ -101,7 +101,7 @@ fn missed_write() -> (Scenario, Verdict) {
         (1_900, Happened::Arrived(2)),
         (3_400, Happened::Ended(0)),
         (10_000, Happened::FaultBegan(storm.clone())),
-        (15_000, Happened::Asked(2, Change::Leave(NodeId(1)))),
+        (15_000, Happened::Asked(2, AdminRequest::Change(Change::Leave(NodeId(1))))),
         (20_000, Happened::Invoked(1)),
         (20_000, sent(3, 1, 2, write(2, &new), Fate::Arrives(1_500))),
         (20_000, sent(4, 1, 3, write(2, &new), Fate::Lost)),

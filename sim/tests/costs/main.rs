@@ -17,7 +17,7 @@ use sim::{
     commands::traffic::{Meter, idle},
     generate::{self, Fixed},
     runner::nodes::run_metered,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::ConditionalOp},
     system::Verdict,
 };
 
@@ -172,11 +172,11 @@ fn contended_scenarios() -> Vec<(&'static str, Scenario)> {
     let counters = |change: Option<ChangeKind>, fault: Option<FaultKind>| {
         let mut scenario = at_one_node(|name| {
             let key = format!("conditional:{}", &name[name.len() - 1..]);
-            Action::Put(key, format!("incr {name}"), Level::Quorum)
+            Action::Conditional(key, ConditionalOp::Increment)
         });
         // The first command enables conditional writes.
         scenario.operations[0].action =
-            Action::Put("conditional:first".into(), "incr".into(), Level::Quorum);
+            Action::Conditional("conditional:first".into(), ConditionalOp::Increment);
         scenario.cluster.config.gc_grace = Micros(0);
         let knobs = [("MAX_BATCH_COMMANDS".into(), 2), ("MAX_PAGE_REGISTERS".into(), 1)];
         scenario.cluster.tuning.knobs.extend(knobs);

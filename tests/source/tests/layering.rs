@@ -56,7 +56,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/src",
         "",
-        "adapter coverage exemptions reference watchdog < scenario < compat < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
+        "adapter coverage exemptions reference watchdog < scenario < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
     ),
     (
         "sim/harness/src",
@@ -104,7 +104,7 @@ const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
 /// The values that carry several meanings, each with the only modules that may name it.
 const CARRIERS: [(&str, &[&str]); 3] = [
     ("body.name() ==", &[]),
-    ("KEY_PREFIX", &["sim/src/compat.rs", "sim/src/scenario/conditional.rs"]),
+    ("KEY_PREFIX", &["sim/src/scenario/conditional.rs"]),
     ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
 ];
 /// The maximum length of a file before its tests.

@@ -13,7 +13,6 @@ use harness::{
 use kv::core::{quorum::Level, time::Micros};
 
 use crate::{
-    compat::conditional_key,
     generate::{
         conditional::{VALUE_STEP, Workload},
         workload::unused_client,
@@ -215,7 +214,7 @@ impl<'a> Episode<'a> {
             let unique = self.scenario.operations.len() as i64 * VALUE_STEP;
             let (op, level) = workload.draw(unique, &mut self.last_set, self.random);
             let coordinator = pick(&[Some(node), Some(node), None], self.random);
-            self.request(coordinator, op.to_action(conditional_key("corrected"), unique, level));
+            self.request(coordinator, op.to_action(conditional_key("corrected"), level));
         }
     }
 

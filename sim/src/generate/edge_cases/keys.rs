@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use harness::Random;
 
-use crate::{compat::conditional_key, scenario::Scenario};
+use crate::scenario::{Scenario, conditional::conditional_key};
 
 /// Keys that code may mishandle. A *hash tag* is the text between the first `{` and the next `}`, and decides the slot.
 const UNUSUAL_KEYS: [&str; 22] = [

@@ -14,7 +14,10 @@ use kv::core::{quorum::Level, record::Version};
 use super::key_spec::{KeySpec, Response};
 use crate::{
     properties::{catalog::Guarantee, observations::Anomaly},
-    scenario::{Action, conditional::Op},
+    scenario::{
+        Action,
+        conditional::{ConditionalOp, Op},
+    },
     system::{Answer, Done, Outcome, version},
 };
 
@@ -97,7 +100,8 @@ fn must_write(op: &Done) -> bool {
     // A command that finds no live value leaves a tombstone, so that no slower clock can revive the value.
     let found_nothing =
         matches!(&op.outcome, Outcome::Ok(Answer::Found(Some(record))) if record.value.is_none());
-    Op::of(&op.action).is_some_and(|command| command == Op::Increment || found_nothing)
+    let Action::Conditional(_, command) = op.action else { return false };
+    command == ConditionalOp::Increment || found_nothing
 }
 
 /// Returns the calls of a key, or `None` if the search does not apply: the key has a write to which the guarantee
@@ -112,7 +116,9 @@ fn calls_of(history: &[Done], indices: &[usize]) -> Option<Vec<Call>> {
             Action::Get(..) if level.is_majority() => Op::Get,
             // Weak reads and scans promise no order, and change nothing.
             Action::Get(..) | Action::List(_) => continue,
-            write => Op::of(write)?,
+            Action::Put(_, value, _) => Op::Set(value.parse().ok()?),
+            Action::Conditional(_, command) => Op::from(*command),
+            Action::PutFor(..) | Action::Delete(..) => return None,
         };
         let is_plain_write = matches!(op, Op::Set(_));
         if is_plain_write && !level.is_majority() {

@@ -148,7 +148,7 @@ impl Connection {
             Action::Get(..) => vec!["MGET"],
             Action::Put(..) => vec!["MSET"],
             Action::Delete(..) => vec!["UNLINK"],
-            Action::PutFor(..) | Action::List(_) => {
+            Action::PutFor(..) | Action::List(_) | Action::Conditional(..) => {
                 unreachable!("these actions have no multi-key command")
             }
         };
@@ -209,6 +209,7 @@ impl Connection {
                 let cursor = Cursor { slot: slot_of(key, RING_SIZE), from: 0 };
                 self.queue(&["SCAN", &cursor.number().to_string(), "COUNT", "1"], expected);
             }
+            Action::Conditional(..) => unreachable!("`fit` removes conditional commands"),
         }
 
         // The replies to these commands are known in advance, so they expose a reply that is out of order.

@@ -189,7 +189,7 @@ pub fn apply(history: &mut [Done], change: &Change) {
 fn written_by(history: &[Done], write: usize) -> Record {
     let value = match &history[write].action {
         Action::Put(_, value, _) => Some(types::Value::trusted(value)),
-        Action::PutFor(..) | Action::Delete(..) | Action::Get(..) | Action::List(_) => None,
+        _ => None,
     };
     let read = history.iter().find_map(|done| {
         let (_, record) = found_at(done)?;

@@ -65,7 +65,7 @@ impl SequentialSpec for Versioned {
         self.version = VersionState::Above(self.floor(), *node);
         self.value = match action {
             Action::Put(_, value, _) => Some(value.clone()),
-            Action::PutFor(..) | Action::Delete(..) | Action::Get(..) | Action::List(_) => None,
+            _ => None,
         };
         Outcome::Unknown("in flight")
     }

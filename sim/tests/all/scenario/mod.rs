@@ -10,7 +10,7 @@ use kv::core::{quorum::Level, time::Micros};
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
-    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario},
+    scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::ConditionalOp},
 };
 
 #[test]
@@ -333,7 +333,7 @@ fn replay_reports_unsupported_parts_of_a_file() {
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("do not support 1 of this file's faults"), "{stderr}");
 
-    let increment = Action::Put("conditional:a".into(), "incr".into(), Level::Quorum);
+    let increment = Action::Conditional("conditional:a".into(), ConditionalOp::Increment);
     let (_, stderr) = replay("full", &|edited| edited.operations[0].action = increment.clone());
     assert!(stderr.contains("do not support 1 of this file's operations"), "{stderr}");
 

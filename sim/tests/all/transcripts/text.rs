@@ -8,9 +8,10 @@ use kv::core::{
     env::{Entry, Reply, Request},
     message::{Body, KeyAnswer, KeyRequest, Message, ShardBody, SlotsAnswer, SlotsRequest},
     record::{Record, Version},
-    types::NodeId,
+    types::{Key, NodeId},
 };
 use sim::{
+    scenario::conditional::ConditionalOp,
     system::{
         Store,
         trace::{Given, TraceStep},
@@ -50,6 +51,7 @@ fn lines(step: &TraceStep, later: &[TraceStep]) -> Vec<String> {
     match &step.given {
         Given::Start => add(node.to_string(), "starts".into()),
         Given::Request(_, given) => add(format!("client -> {node}"), request(given)),
+        Given::Conditional(_, key, op) => add(format!("client -> {node}"), command(key, *op)),
         Given::Durable(_) => add(node.to_string(), "fsync".into()),
         _ => {}
     }
@@ -75,13 +77,16 @@ fn arrives(from: NodeId, to: NodeId, message: &Message, later: &[TraceStep]) -> 
 
 fn request(request: &Request) -> String {
     match request {
-        // A scenario encodes a conditional command as a put.
-        Request::Put { key, value: Some(value), .. } if value.as_bytes().starts_with(b"incr ") => {
-            format!("INCR {key}")
-        }
         Request::Put { key, value: Some(value), level } => format!("SET {key} {value} at {level}"),
         Request::Get { key, level, .. } => format!("GET {key} at {level}"),
         other => format!("{other:?}"),
+    }
+}
+
+fn command(key: &Key, op: ConditionalOp) -> String {
+    match op {
+        ConditionalOp::Increment => format!("INCR {key}"),
+        other => format!("{other:?} {key}"),
     }
 }
 
