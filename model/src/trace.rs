@@ -177,6 +177,10 @@ impl Trace for Step {
     fn note(&mut self, note: Counter) {
         self.effects.notes.push(note);
     }
+
+    fn count_event(&mut self, counter: Counter, count: usize) {
+        self.effects.notes.extend(std::iter::repeat_n(counter, count));
+    }
 }
 
 impl Progress for Step {

@@ -7,14 +7,10 @@
 use std::borrow::Cow;
 
 use harness::low_level::tally::{CoverageAssertion, Topic};
-use kv::core::{
-    env::{Counter, Event},
-    quorum::Level,
-};
+use kv::core::{env::Counter, quorum::Level};
 use strum::{IntoStaticStr, VariantArray};
 
-/// Events that should occur in some runs of a sweep. Programs match it exhaustively, so a new event belongs in
-/// [`Reached`].
+/// Events that should occur in some runs of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
 pub enum Sometimes {
     /// A joint ring was decided.
@@ -137,12 +133,6 @@ pub enum Sometimes {
     /// A former replica handed over a write at ONE after newer tombstones had been purged.
     #[strum(serialize = "an ok write at one came too late to its owners")]
     BroughtTooLate,
-}
-
-/// Further events, which a sweep must reach at every level.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, VariantArray, IntoStaticStr)]
-#[non_exhaustive]
-pub enum Reached {
     /// A node had measured only one other clock, and that clock was behind its journal.
     #[strum(serialize = "a journal broke the tie between two clocks")]
     JournalBrokeClockTie,
@@ -161,12 +151,6 @@ pub enum Reached {
     /// The failure detectors were checked on a network that had long been healthy.
     #[strum(serialize = "liveness verdicts were checked")]
     VerdictsChecked,
-}
-
-/// The events of scenarios with zones, which the mix must reach.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
-#[non_exhaustive]
-pub enum ZoneEvent {
     /// A rebalance completed.
     #[strum(serialize = "a rebalance completed")]
     Rebalanced,
@@ -184,59 +168,19 @@ pub enum ZoneEvent {
     LimitsRaised,
 }
 
-/// The events of full servers with zones, which a sweep of them must reach.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, IntoStaticStr)]
-#[non_exhaustive]
-#[allow(missing_docs, reason = "each has its description as its name")]
-pub enum CapacityEvent {
-    #[strum(serialize = "zones: full servers had them")]
-    Zoned,
-    #[strum(serialize = "zones: full servers had weights")]
-    Weighted,
-    #[strum(serialize = "zones: full servers raised their limits")]
-    LimitsRaised,
-    #[strum(serialize = "zones: members changed under faults")]
-    MembersChanged,
-    #[strum(serialize = "capacity: a change was refused")]
-    Refused,
-    #[strum(serialize = "capacity: a change fitted after its advice")]
-    AdviceFollowed,
-    #[strum(serialize = "capacity: a join was refused")]
-    JoinRefused,
-    #[strum(serialize = "capacity: two leaves were requested at once")]
-    LeavesQueued,
-    #[strum(serialize = "capacity: a dead member was evicted")]
-    Evicted,
-    #[strum(serialize = "capacity: an eviction was held back during a join")]
-    EvictionHeldBack,
-    #[strum(serialize = "capacity: a replacement took its predecessor's place")]
-    Replaced,
-    #[strum(serialize = "capacity: a replacement died and was replaced")]
-    ReplacementFailed,
-    #[strum(serialize = "capacity: a lost zone was replaced")]
-    ZoneReplaced,
-    #[strum(serialize = "capacity: a node with an interim zone was replaced")]
-    InterimNodeReplaced,
-    #[strum(serialize = "capacity: a zone left")]
-    ZoneLeft,
-}
-
-/// The events that a plain sweep may miss, with the reasons. The mix requires them.
-const MIX_ONLY: [(Event, &str); 2] = [
-    (Event::ConditionalBatchSplit, "too rare for a plain sweep; the mix requires it"),
-    (Event::ZoneLocalRead, "needs --zones; the mix requires it"),
-];
-
 /// The condition under which a sweep must cover an event.
 enum When {
     /// Required if clients use any of these levels.
     At(&'static [Level]),
+    /// Required unless clients use only one level. Such a sweep has no conditional commands.
+    AtMixedLevels,
+    /// Required only of the mix, in scenarios with zones.
+    WithZones,
     /// Exempt, for this reason.
     Never(&'static str),
 }
 
-use When::{At, Never};
+use When::{At, AtMixedLevels, Never, WithZones};
 
 /// Required at every level.
 const ALWAYS: When = At(&Level::EVERY);
@@ -263,6 +207,11 @@ impl Sometimes {
             Self::BroughtTooLate => Never(
                 "needs a node on an old ring that acknowledges a write alone and hands it over late",
             ),
+            Self::Rebalanced
+            | Self::RebalanceCancelled
+            | Self::EvictedWhileRebalancing
+            | Self::JoinedZone
+            | Self::LimitsRaised => WithZones,
             Self::JointRing
             | Self::FinalRing
             | Self::Joined
@@ -292,17 +241,21 @@ impl Sometimes {
             | Self::HintsRecovered
             | Self::EmptyRead
             | Self::Over
-            | Self::UnknownRead => ALWAYS,
+            | Self::UnknownRead
+            | Self::JournalBrokeClockTie
+            | Self::Batched
+            | Self::FastPath
+            | Self::Preempted
+            | Self::AnswerRepeated
+            | Self::VerdictsChecked => ALWAYS,
         }
     }
-}
 
-impl Reached {
     /// Returns the topic under which the event is counted. A node's scheduler can only count notes.
     fn topic(self) -> Topic {
         match self {
             Self::Batched | Self::FastPath | Self::Preempted | Self::AnswerRepeated => Topic::Note,
-            Self::JournalBrokeClockTie | Self::VerdictsChecked => Topic::Event,
+            _ => Topic::Event,
         }
     }
 }
@@ -335,6 +288,20 @@ fn when_noted(note: Counter) -> When {
         Counter::GossipRefused => {
             Never("needs a message that SWIM does not expect; some sweeps of 400 seeds have none")
         }
+        Counter::ConditionalBatchSplit => Never("too rare for a plain sweep; the mix requires it"),
+        Counter::ZoneLocalRead => Never("needs --zones; the mix requires it"),
+        Counter::BatchSent
+        | Counter::BatchItemSent
+        | Counter::BatchItemDetached
+        | Counter::ConditionalBatchSubmitted
+        | Counter::ConditionalCommandSubmitted
+        | Counter::ConditionalBatchTimedOut
+        | Counter::RegisterBallotRefused
+        | Counter::ProposerFailedOver
+        | Counter::ResultAdopted
+        | Counter::RegisterPulled
+        | Counter::SlowMemberSuspected
+        | Counter::BatchItemRestored => AtMixedLevels,
         Counter::Busy
         | Counter::ClockRefused
         | Counter::ClockJumped
@@ -390,9 +357,6 @@ pub fn never() -> Vec<(&'static str, &'static str)> {
             exempt.push((name, reason));
         }
     }
-    for (event, reason) in MIX_ONLY {
-        exempt.push((event.name(), reason));
-    }
     exempt
 }
 
@@ -401,7 +365,8 @@ pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     let is_used = |level: &Level| only.is_none_or(|only| only == *level);
     let is_required = |when: When| match when {
         At(levels) => levels.iter().any(is_used),
-        Never(_) => false,
+        AtMixedLevels => only.is_none(),
+        WithZones | Never(_) => false,
     };
 
     let mut all = CoverageAssertion::all();
@@ -412,22 +377,14 @@ pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     all.extend(notes.map(|note| CoverageAssertion::new(Topic::Note, note.name())));
 
     let events = Sometimes::VARIANTS.iter().filter(|event| is_required(event.when()));
-    all.extend(events.map(|event| CoverageAssertion::new(Topic::Event, <&str>::from(event))));
-
-    // A sweep at one level has no conditional commands.
-    if only.is_none() {
-        for event in Event::VARIANTS {
-            let is_mix_only = MIX_ONLY.iter().any(|(rare, _)| rare == event);
-            if !is_mix_only {
-                all.push(CoverageAssertion::new(Topic::Note, event.name()));
-            }
-        }
-    }
-
-    for event in Reached::VARIANTS {
-        all.push(CoverageAssertion::new(event.topic(), <&str>::from(event)));
-    }
+    all.extend(events.map(|event| CoverageAssertion::new(event.topic(), <&str>::from(event))));
     all
+}
+
+/// Returns the names of the events that need zones.
+pub fn zone_events() -> Vec<&'static str> {
+    let events = Sometimes::VARIANTS.iter().filter(|event| matches!(event.when(), WithZones));
+    events.map(<&str>::from).collect()
 }
 
 /// Returns an assertion for each outcome of each operation, at the levels that clients use.
@@ -467,9 +424,8 @@ mod tests {
         let never: BTreeSet<&str> = never().into_iter().map(|(name, _)| name).collect();
 
         let notes = Counter::VARIANTS.iter().map(|note| note.name());
-        let notes = notes.chain(Event::VARIANTS.iter().map(|event| event.name()));
         let events = Sometimes::VARIANTS.iter().map(<&str>::from);
-        for name in notes.chain(events).chain(Reached::VARIANTS.iter().map(<&str>::from)) {
+        for name in notes.chain(events).filter(|name| !zone_events().contains(name)) {
             assert!(asserted.contains(name) != never.contains(name), "{name}");
         }
         assert!(never.len() < 10, "{never:?}");

@@ -8,7 +8,7 @@ use std::cell::{RefCell, RefMut};
 use harness::low_level::system::{Io, System};
 use kv::{
     core::{
-        env::{Counter, Entry, Event, Reply},
+        env::{Counter, Entry, Reply},
         message::{Message, TopologyBody},
         time::{Micros, Timestamp},
         types::Epoch,
@@ -145,9 +145,9 @@ where
         self.io.note(note.name());
     }
 
-    fn count_event(&self, event: Event, count: usize) {
+    fn count_event(&self, counter: Counter, count: usize) {
         for _ in 0..count {
-            self.io.note(event.name());
+            self.io.note(counter.name());
         }
     }
 

@@ -10,10 +10,7 @@ use harness::{
         swarm::pick,
     },
 };
-use kv::{
-    core::{quorum::Level, time::Micros},
-    node::config::NodeConfig,
-};
+use kv::{core::time::Micros, node::config::NodeConfig};
 
 use super::draft::Draft;
 use crate::scenario::{

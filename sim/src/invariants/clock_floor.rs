@@ -14,7 +14,7 @@ use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
 use super::ring_history::Rings;
 use crate::{
     checklist::{OperationKind, Rule},
-    coverage::Reached,
+    coverage::Sometimes,
     exemptions::Exemption,
     system::{Done, Store, inspect},
 };
@@ -107,7 +107,7 @@ impl HighWaterMarks {
 
         // With one measured peer, only the journal shows which clock is wrong.
         if measured_peers == 1 {
-            context.tally.sometimes(Reached::JournalBrokeClockTie);
+            context.tally.sometimes(Sometimes::JournalBrokeClockTie);
         }
 
         let max_trusted_error_us = DISTRUST_DRIFTS * context.setup.config.max_clock_drift.0;

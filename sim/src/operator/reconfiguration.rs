@@ -6,7 +6,7 @@ use harness::low_level::world::World;
 use kv::core::ring::{Change, Ring};
 
 use crate::{
-    coverage::ZoneEvent,
+    coverage::Sometimes,
     scenario::{
         AdminRequest, Scenario,
         reconfiguration::{Reconfiguration, ReconfigurationKind},
@@ -55,11 +55,11 @@ pub(super) fn count_events(before: &Ring, after: &Ring, world: &mut World<Store>
     let has_grown = after.members().len() > before.members().len();
 
     for (has_happened, event) in [
-        (is_applied, ZoneEvent::Rebalanced),
-        (ends_rebalance && !is_applied, ZoneEvent::RebalanceCancelled),
-        (before.is_rebalancing() && after.is_rebalancing(), ZoneEvent::EvictedWhileRebalancing),
-        (before.has_zones() && has_grown, ZoneEvent::JoinedZone),
-        (before.limits() != after.limits(), ZoneEvent::LimitsRaised),
+        (is_applied, Sometimes::Rebalanced),
+        (ends_rebalance && !is_applied, Sometimes::RebalanceCancelled),
+        (before.is_rebalancing() && after.is_rebalancing(), Sometimes::EvictedWhileRebalancing),
+        (before.has_zones() && has_grown, Sometimes::JoinedZone),
+        (before.limits() != after.limits(), Sometimes::LimitsRaised),
     ] {
         if has_happened {
             world.tally.sometimes(event);

@@ -16,7 +16,7 @@ use kv::{
 };
 
 use crate::{
-    coverage::Reached,
+    coverage::Sometimes,
     scenario::Scenario,
     system::{Store, inspect},
 };
@@ -111,7 +111,7 @@ impl Verdicts {
         }
 
         let wrong = wrong_verdict(world, ring, recovery_us);
-        world.tally.sometimes(Reached::VerdictsChecked);
+        world.tally.sometimes(Sometimes::VerdictsChecked);
         // The world records a violation that this closure returns.
         world.look(|_, _| match wrong {
             Some(message) => Err(Violation::new(LIVENESS, message)),

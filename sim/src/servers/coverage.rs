@@ -127,7 +127,71 @@ pub enum Sometimes {
     /// A journal recovered exactly its fsynced entries.
     #[strum(serialize = "a journal was audited")]
     JournalAudited,
+    /// The ring had zones.
+    #[strum(serialize = "zones: full servers had them")]
+    Zoned,
+    /// A member had a weight above one.
+    #[strum(serialize = "zones: full servers had weights")]
+    Weighted,
+    /// The limits on keys and values rose.
+    #[strum(serialize = "zones: full servers raised their limits")]
+    LimitsRaised,
+    /// A process joined a ring with zones during the load.
+    #[strum(serialize = "zones: members changed under faults")]
+    MembersChanged,
+    /// A change was refused for lack of memory.
+    #[strum(serialize = "capacity: a change was refused")]
+    RefusedForMemory,
+    /// A refused change was accepted with the memory limit that its refusal advised.
+    #[strum(serialize = "capacity: a change fitted after its advice")]
+    AdviceFollowed,
+    /// A join was refused for lack of memory.
+    #[strum(serialize = "capacity: a join was refused")]
+    JoinRefused,
+    /// The capacity drill requested two leaves at once.
+    #[strum(serialize = "capacity: two leaves were requested at once")]
+    LeavesQueued,
+    /// A dead member of a filled cluster was evicted.
+    #[strum(serialize = "capacity: a dead member was evicted")]
+    EvictedWhenFilled,
+    /// The eviction of a dead member was held back during a join.
+    #[strum(serialize = "capacity: an eviction was held back during a join")]
+    EvictionHeldBack,
+    /// A replacement took its predecessor's place.
+    #[strum(serialize = "capacity: a replacement took its predecessor's place")]
+    Replaced,
+    /// A replacement died, and was replaced in turn.
+    #[strum(serialize = "capacity: a replacement died and was replaced")]
+    ReplacementFailed,
+    /// All members of a lost zone were replaced.
+    #[strum(serialize = "capacity: a lost zone was replaced")]
+    ZoneReplaced,
+    /// A member with an interim zone was replaced.
+    #[strum(serialize = "capacity: a node with an interim zone was replaced")]
+    InterimNodeReplaced,
+    /// All members of a zone left.
+    #[strum(serialize = "capacity: a zone left")]
+    ZoneLeft,
 }
+
+/// The events that need zones. Only a sweep with capacity drills must reach them all.
+const WITH_ZONES: [Sometimes; 15] = [
+    Sometimes::Zoned,
+    Sometimes::Weighted,
+    Sometimes::LimitsRaised,
+    Sometimes::MembersChanged,
+    Sometimes::RefusedForMemory,
+    Sometimes::AdviceFollowed,
+    Sometimes::JoinRefused,
+    Sometimes::LeavesQueued,
+    Sometimes::EvictedWhenFilled,
+    Sometimes::EvictionHeldBack,
+    Sometimes::Replaced,
+    Sometimes::ReplacementFailed,
+    Sometimes::ZoneReplaced,
+    Sometimes::InterimNodeReplaced,
+    Sometimes::ZoneLeft,
+];
 
 /// The reasons for which a check does not apply. Each is counted, so that a sweep shows how often it is taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
@@ -181,10 +245,30 @@ pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     // Exempt: a journal reuses its preallocated space, so a full disk stops a process in only one run in a thousand. A
     // joiner that is silent until its join is aborted is just as rare.
     let exempt = [Sometimes::EndedWithItsDisk, Sometimes::StartedAgain];
-    let events = Sometimes::VARIANTS.iter().filter(|event| !exempt.contains(event));
+    let events = Sometimes::VARIANTS
+        .iter()
+        .filter(|event| !exempt.contains(event) && !WITH_ZONES.contains(event));
     assertions.extend(events.map(event_assertion));
     assertions.extend(SessionEvent::VARIANTS.iter().map(event_assertion));
     assertions
+}
+
+/// Returns the coverage assertions of a sweep with capacity drills.
+pub fn capacity_gates() -> Vec<CoverageAssertion> {
+    WITH_ZONES.map(event_assertion).into()
+}
+
+/// Returns the coverage assertions of the mix's few seeds with zones.
+pub fn zone_gates() -> Vec<CoverageAssertion> {
+    let events = [
+        Sometimes::Zoned,
+        Sometimes::Weighted,
+        Sometimes::LimitsRaised,
+        Sometimes::EvictionHeldBack,
+        Sometimes::ZoneReplaced,
+        Sometimes::InterimNodeReplaced,
+    ];
+    events.map(event_assertion).into()
 }
 
 fn event_assertion(event: impl Into<&'static str>) -> CoverageAssertion {

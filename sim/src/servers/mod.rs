@@ -50,7 +50,7 @@ use pipes::{Link, Network};
 
 pub use self::{
     adapt_scenario::{check_commands, fit},
-    coverage::gates,
+    coverage::{capacity_gates, gates, zone_gates},
 };
 use self::{
     checks::Complaint,

@@ -32,3 +32,10 @@ pub(crate) fn run_here(_: &Scenario, _: bool) -> Verdict {
 pub(crate) fn gates(_: Option<Level>) -> Vec<CoverageAssertion> {
     Vec::new()
 }
+
+/// Returns no assertions.
+pub fn capacity_gates() -> Vec<CoverageAssertion> {
+    Vec::new()
+}
+
+pub use self::capacity_gates as zone_gates;

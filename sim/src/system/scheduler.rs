@@ -31,7 +31,7 @@ use crate::{
         ports::SimPorts,
         timer::Timer,
     },
-    coverage::Reached,
+    coverage::Sometimes,
     scenario::{
         AdminRequest, Cluster, Scheduling,
         conditional::{ConditionalOp, Op},
@@ -160,7 +160,7 @@ where
     fn run_inbox(&mut self, node: &Node<SimPorts<S>>, io: &Io<S>) {
         let inputs = std::mem::take(&mut self.inbox);
         if inputs.len() > 1 {
-            io.note(Reached::Batched.into());
+            io.note(Sometimes::Batched.into());
         }
         self.run(node, inputs.into_iter(), io);
     }
@@ -228,7 +228,7 @@ where
 
         let index = self.random.random_range(0..self.answers.len());
         let (from, answer) = self.answers[index].clone();
-        io.note(Reached::AnswerRepeated.into());
+        io.note(Sometimes::AnswerRepeated.into());
         self.run(node, [Input::Message(from, answer)].into_iter(), io);
         true
     }
@@ -312,7 +312,7 @@ where
         if !local.is_empty() {
             let ran = self.run_local(node, era, local);
             if ran.contains(&true) {
-                io.note(Reached::FastPath.into());
+                io.note(Sometimes::FastPath.into());
             }
             for (FastRequest { id, request }, has_run) in local.drain(..).zip(ran) {
                 if !has_run {
@@ -393,7 +393,7 @@ where
                 return;
             }
 
-            io.note(Reached::Preempted.into());
+            io.note(Sometimes::Preempted.into());
             let delay_us = self.random.random_range(0..=self.spec.preempt_us);
             io.set_timer(Timer::EndPreemption, delay_us);
         }

@@ -9,7 +9,7 @@ use super::{
     state::{Registers, content_bytes, elapsed, max_message_bytes},
 };
 use crate::core::{
-    env::Event,
+    env::Counter,
     time::{Micros, Timestamp},
     types::{NodeId, Slot},
 };
@@ -73,7 +73,7 @@ impl Registers {
         };
 
         // The refusal names the higher ballot, so that the proposer's next one can exceed it.
-        env.count_register_event(Event::RegisterBallotRefused, 1);
+        env.count_register_event(Counter::RegisterBallotRefused, 1);
         self.send(from, RegisterBody::Refused(slot, higher), env);
         None
     }

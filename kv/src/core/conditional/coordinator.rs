@@ -15,7 +15,7 @@ use super::{
     },
 };
 use crate::core::{
-    env::{Event, Failure, Reply},
+    env::{Counter, Failure, Reply},
     time::{Micros, Timestamp},
     types::{RequestId, Slot},
 };
@@ -119,8 +119,8 @@ impl Registers {
             requests.push((id, arrived_at));
             commands.push(command);
         }
-        env.count_register_event(Event::ConditionalBatchSubmitted, 1);
-        env.count_register_event(Event::ConditionalCommandSubmitted, commands.len());
+        env.count_register_event(Counter::ConditionalBatchSubmitted, 1);
+        env.count_register_event(Counter::ConditionalCommandSubmitted, commands.len());
 
         self.last_batch_id = self.next_batch_id(env);
         let batch =
@@ -171,7 +171,7 @@ impl Registers {
 
         // The proposer has split the batch. The other commands have not run, so they return to the front of the queue.
         if replies.len() < requests.len() {
-            env.count_register_event(Event::ConditionalBatchSplit, 1);
+            env.count_register_event(Counter::ConditionalBatchSplit, 1);
             let rest = requests.drain(replies.len()..).zip(&batch.commands[replies.len()..]);
             for ((id, arrived_at), command) in rest.rev() {
                 queued.push_front(QueuedCommand { id, command: command.clone(), arrived_at });
@@ -244,14 +244,14 @@ impl Registers {
 
             // The outcome is unknown: the batch may have run, or may still.
             if is_overdue {
-                env.count_register_event(Event::ConditionalBatchTimedOut, 1);
+                env.count_register_event(Counter::ConditionalBatchTimedOut, 1);
                 self.complete(slot, |_| Reply::Failed(Failure::Timeout), env);
                 continue;
             }
 
             // A resend keeps the batch's id, so it runs at most once, whichever proposers get it.
             if must_fail_over || is_new_ring {
-                env.count_register_event(Event::ProposerFailedOver, must_fail_over.into());
+                env.count_register_event(Counter::ProposerFailedOver, must_fail_over.into());
                 assignment =
                     Assignment { proposer: self.proposer_of(slot, env), since: env.uptime() };
                 resend = self.backoff(&self.submissions[&slot].batch, env);

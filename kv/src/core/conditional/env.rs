@@ -7,7 +7,7 @@ use super::{
     message::{Register, RegisterMessage},
 };
 use crate::core::{
-    env::{Clock, Event, Reply, Request},
+    env::{Clock, Counter, Reply, Request},
     ring::Ring,
     time::{ClockError, Micros, Timestamp},
     types::{Epoch, Incarnation, NodeId, RequestId, Slot},
@@ -111,5 +111,5 @@ pub trait RegisterEnv: Clock {
     fn registers_synced(&mut self, epoch: Epoch);
 
     /// Counts occurrences of an event.
-    fn count_register_event(&mut self, _event: Event, _count: usize) {}
+    fn count_register_event(&mut self, _counter: Counter, _count: usize) {}
 }

@@ -13,7 +13,7 @@ use super::{
     state::{Assignment, Registers, elapsed},
 };
 use crate::core::{
-    env::Event,
+    env::Counter,
     message::MessageTag,
     message::{Body, Message},
     time::Micros,
@@ -95,7 +95,7 @@ impl Registers {
         let slow = self.latency.slow_members(me, now);
         if slow != *self.slow {
             env.count_register_event(
-                Event::SlowMemberSuspected,
+                Counter::SlowMemberSuspected,
                 slow.difference(&self.slow).count(),
             );
             self.slow = Arc::new(slow);

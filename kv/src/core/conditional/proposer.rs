@@ -25,7 +25,7 @@ use super::{
     turns::Turns,
 };
 use crate::core::{
-    env::{Event, Reply, Request},
+    env::{Counter, Reply, Request},
     quorum::{Level, Tally},
     record::{Record, Version},
     time::{Micros, Timestamp},
@@ -124,7 +124,7 @@ impl Registers {
                     highest.take().map(|(_, contents)| contents).unwrap_or_default();
                 proposer.phase = Phase::Idle;
                 proposer.since = env.uptime();
-                env.count_register_event(Event::ResultAdopted, proposer.contents.pending.len());
+                env.count_register_event(Counter::ResultAdopted, proposer.contents.pending.len());
 
                 // The reads must not start earlier. A result that is missing from these contents was dropped because a
                 // majority had stored it, and only a read that starts now is sure to find it.

@@ -11,7 +11,7 @@ use super::{
     state::{MAX_PAGE_REGISTERS, Registers, max_message_bytes},
 };
 use crate::core::{
-    env::Event,
+    env::Counter,
     types::{NodeId, Slot},
 };
 
@@ -90,7 +90,7 @@ impl Registers {
         };
 
         // As with promises, the highest round among enough old replicas includes every chosen one.
-        env.count_register_event(Event::RegisterPulled, pulled.len());
+        env.count_register_event(Counter::RegisterPulled, pulled.len());
         for (slot, proposal) in pulled {
             if self.owns(slot) {
                 let mut register = self.registers.get(&slot).cloned().unwrap_or_default();

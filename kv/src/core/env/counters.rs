@@ -3,47 +3,6 @@
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantArray};
 
-/// A counted event. Unlike [`Counter`], this list can grow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, IntoStaticStr, VariantArray)]
-#[non_exhaustive]
-pub enum Event {
-    /// A shard sent a batch of reads or writes to their replicas.
-    BatchSent,
-    /// A request was sent in such a batch.
-    BatchItemSent,
-    /// A request left its batch, to continue on its own.
-    BatchItemDetached,
-    /// A coordinator formed a batch of conditional commands.
-    ConditionalBatchSubmitted,
-    /// A conditional command was submitted in such a batch.
-    ConditionalCommandSubmitted,
-    /// Such a batch timed out.
-    ConditionalBatchTimedOut,
-    /// An acceptor refused a ballot for a register, because it had promised a higher one.
-    RegisterBallotRefused,
-    /// A coordinator chose a proposer again, because the previous one was silent.
-    ProposerFailedOver,
-    /// A new proposer took over a result that may not be on a majority yet.
-    ResultAdopted,
-    /// A register was received from an old replica of its slot.
-    RegisterPulled,
-    /// A proposer ran only the first commands of a batch, because their values were large.
-    ConditionalBatchSplit,
-    /// A member began to seem slow, so other replicas propose in its place.
-    SlowMemberSuspected,
-    /// A read took its record from a replica in the coordinator's zone, and sent the other replicas only its version.
-    ZoneLocalRead,
-    /// A restored record, such as the result of a conditional write, joined a batch of writes.
-    BatchItemRestored,
-}
-
-impl Event {
-    /// Returns the event's name, as it appears in tallies.
-    pub fn name(self) -> &'static str {
-        self.into()
-    }
-}
-
 /// A counter of a notable event in the core, usually a rarely taken branch.
 #[derive(
     Clone,
@@ -166,6 +125,34 @@ pub enum Counter {
     HintRefused,
     /// A hint was dropped because it was too old. Anti-entropy repairs the replica instead.
     HintExpired,
+    /// A shard sent a batch of reads or writes to their replicas.
+    BatchSent,
+    /// A request was sent in such a batch.
+    BatchItemSent,
+    /// A request left its batch, to continue on its own.
+    BatchItemDetached,
+    /// A coordinator formed a batch of conditional commands.
+    ConditionalBatchSubmitted,
+    /// A conditional command was submitted in such a batch.
+    ConditionalCommandSubmitted,
+    /// Such a batch timed out.
+    ConditionalBatchTimedOut,
+    /// An acceptor refused a ballot for a register, because it had promised a higher one.
+    RegisterBallotRefused,
+    /// A coordinator chose a proposer again, because the previous one was silent.
+    ProposerFailedOver,
+    /// A new proposer took over a result that may not be on a majority yet.
+    ResultAdopted,
+    /// A register was received from an old replica of its slot.
+    RegisterPulled,
+    /// A proposer ran only the first commands of a batch, because their values were large.
+    ConditionalBatchSplit,
+    /// A member began to seem slow, so other replicas propose in its place.
+    SlowMemberSuspected,
+    /// A read took its record from a replica in the coordinator's zone, and sent the other replicas only its version.
+    ZoneLocalRead,
+    /// A restored record, such as the result of a conditional write, joined a batch of writes.
+    BatchItemRestored,
 }
 
 impl Counter {
@@ -180,6 +167,6 @@ pub trait Trace {
     /// Increments a counter.
     fn note(&mut self, note: Counter);
 
-    /// Counts occurrences of an event.
-    fn count_event(&mut self, _event: Event, _count: usize) {}
+    /// Adds to a counter.
+    fn count_event(&mut self, _counter: Counter, _count: usize) {}
 }

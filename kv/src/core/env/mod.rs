@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::counters::{Counter, Event, Trace};
+pub use self::counters::{Counter, Trace};
 pub use self::entry::{EncodedItem, Entry};
 use crate::core::{
     message::Message,

@@ -23,7 +23,7 @@ use crate::{
             Command, CommandRef, DirectOutcome, LatencyMessage, Mode, Operation, Register,
             RegisterEnv, RegisterInput, RegisterMessage, Registers,
         },
-        env::{Clients as _, Clock, Counter, Event, Failure, Journal as _, Reply, Request},
+        env::{Clients as _, Clock, Counter, Failure, Journal as _, Reply, Request},
         time::{ClockError, Micros, Timestamp},
         types::{Epoch, NodeId, RequestId, Slot},
     },
@@ -423,8 +423,8 @@ impl<P: Ports> RegisterEnv for RegisterStep<'_, '_, P> {
         self.held.outbox.internal().synced.push((u16::MAX, epoch));
     }
 
-    fn count_register_event(&mut self, event: Event, count: usize) {
-        self.node.ports.count_event(event, count);
+    fn count_register_event(&mut self, counter: Counter, count: usize) {
+        self.node.ports.count_event(counter, count);
     }
 }
 

@@ -9,8 +9,8 @@ use crate::{
     core::{
         detector::Advise,
         env::{
-            Clients, Clock, Counter, DetectorTimer, Entry, Event, Journal, Network, Progress,
-            Publish, Reply, ShardTimer, Timers, TopologyTimer, Trace,
+            Clients, Clock, Counter, DetectorTimer, Entry, Journal, Network, Progress, Publish,
+            Reply, ShardTimer, Timers, TopologyTimer, Trace,
         },
         message::Message,
         record::RecordRef,
@@ -119,8 +119,8 @@ impl<P: Ports, N> Trace for StepEnv<'_, P, N> {
         self.ports.note(note);
     }
 
-    fn count_event(&mut self, event: Event, count: usize) {
-        self.ports.count_event(event, count);
+    fn count_event(&mut self, counter: Counter, count: usize) {
+        self.ports.count_event(counter, count);
     }
 }
 

@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::{
     core::{
-        env::{Counter, Entry, Event, ShardTimer, TopologyTimer},
+        env::{Counter, Entry, ShardTimer, TopologyTimer},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Timestamp},
@@ -97,8 +97,8 @@ pub trait Ports {
     fn durable(&self) -> Position;
     /// Counts a rare event.
     fn note(&self, note: Counter);
-    /// Counts occurrences of an event.
-    fn count_event(&self, _event: Event, _count: usize) {}
+    /// Adds to a counter.
+    fn count_event(&self, _counter: Counter, _count: usize) {}
     /// Takes messages and replies out of the outbox, and sends them.
     fn send(&self, outbox: &mut Outbox);
     /// Called when the node adopts a ring, before any output that depends on it is sent, so that a new member has a

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::timers::Timers;
 use crate::{
     core::{
-        env::{Counter, Entry, Event},
+        env::{Counter, Entry},
         record::RecordRef,
         ring::Ring,
         time::{Micros, Seconds, Timestamp},
@@ -92,8 +92,6 @@ pub struct ServerPorts {
     pauses: OrderedMutex<Pauses>,
     /// The count of each `Counter`, indexed by its discriminant.
     counters: [Statistic; Counter::VARIANTS.len()],
-    /// The count of each `Event`, indexed by its discriminant.
-    events: [Statistic; Event::VARIANTS.len()],
 }
 
 impl ServerPorts {
@@ -125,7 +123,6 @@ impl ServerPorts {
             clock: None,
             pauses: OrderedMutex::default(),
             counters: std::array::from_fn(|_| Statistic::new(0)),
-            events: std::array::from_fn(|_| Statistic::new(0)),
         }
     }
 
@@ -161,13 +158,7 @@ impl ServerPorts {
 
     /// Returns the name and the count of each protocol event.
     pub fn events(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        let counters =
-            Counter::VARIANTS.iter().map(|counter| (counter.name(), self.counter(*counter)));
-        let events = Event::VARIANTS.iter().map(|event| {
-            let count = self.events[*event as usize].load(Ordering::Relaxed);
-            (event.name(), count)
-        });
-        counters.chain(events)
+        Counter::VARIANTS.iter().map(|counter| (counter.name(), self.counter(*counter)))
     }
 }
 
@@ -219,8 +210,8 @@ impl Ports for ServerPorts {
         self.counters[counter as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    fn count_event(&self, event: Event, count: usize) {
-        self.events[event as usize].fetch_add(count as u64, Ordering::Relaxed);
+    fn count_event(&self, counter: Counter, count: usize) {
+        self.counters[counter as usize].fetch_add(count as u64, Ordering::Relaxed);
     }
 
     fn adopted(&self, ring: &Arc<Ring>) {

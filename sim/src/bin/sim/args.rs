@@ -19,7 +19,7 @@ use harness::low_level::{
 };
 use kv::core::quorum::Level;
 use sim::{
-    coverage::{CapacityEvent, Sometimes, ZoneEvent},
+    coverage::Sometimes,
     generate::{self, Fixed},
     runner::World,
     scenario::{Plan, Scenario, file},
@@ -183,20 +183,12 @@ impl Settings {
             assertions.push(event(Sometimes::Joined.into()));
         }
         if zones && !is_full {
-            let events = [ZoneEvent::Rebalanced, ZoneEvent::JoinedZone];
+            let events = [Sometimes::Rebalanced, Sometimes::JoinedZone];
             assertions.extend(events.map(|it| event(it.into())));
         }
 
         if zones && is_full {
-            let events = [
-                CapacityEvent::Zoned,
-                CapacityEvent::Weighted,
-                CapacityEvent::LimitsRaised,
-                CapacityEvent::EvictionHeldBack,
-                CapacityEvent::ZoneReplaced,
-                CapacityEvent::InterimNodeReplaced,
-            ];
-            assertions.extend(events.map(|it| event(it.into())));
+            assertions.extend(servers::zone_gates());
         } else if is_full {
             assertions.push(event("a member restarted"));
         }

@@ -12,10 +12,10 @@ use harness::low_level::{
 use kv::core::quorum::Level;
 use sim::{
     checklist,
-    coverage::{Sometimes, ZoneEvent},
+    coverage::{Sometimes, zone_events},
     scenario::{Storage, World},
 };
-use strum::{VariantArray as _, VariantNames as _};
+use strum::VariantNames as _;
 
 use crate::args::Settings;
 
@@ -237,8 +237,7 @@ fn pairwise_coverage(total: &SweepResult) -> Coverage {
     let changes = [Sometimes::Joined, Sometimes::Left, Sometimes::MemberDied, Sometimes::GivenUp];
     let changes = events(&changes.map(<&str>::from));
 
-    let zone_names: Vec<&str> = ZoneEvent::VARIANTS.iter().map(<&str>::from).collect();
-    let mut zones = events(&zone_names);
+    let mut zones = events(&zone_events());
     zones.extend(notes(&["ZoneLocalRead"]));
 
     // The fault budget keeps corruption apart from other losses.

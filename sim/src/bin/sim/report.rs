@@ -14,7 +14,6 @@ use harness::{
         shard::Shard,
         shrink::Budget,
         sweep::{Failed, SweepResult},
-        tally::{CoverageAssertion, Topic},
         text,
     },
     sharding::{ShardEnd, distinct_failures},
@@ -22,8 +21,8 @@ use harness::{
 use serde_json::{Value, json};
 use sim::{
     commands::{failed_seeds, shrink, summary::summary},
-    coverage::CapacityEvent,
     properties::catalog,
+    servers,
 };
 use strum::VariantArray as _;
 
@@ -158,8 +157,7 @@ impl Report<'_> {
         let [Part { settings, swept, .. }] = self.parts else { return mix::coverage(self.parts) };
 
         let assertions = if settings.has_capacity_drills() {
-            let assertion = |event| CoverageAssertion::new(Topic::Event, <&str>::from(event));
-            CapacityEvent::VARIANTS.iter().map(assertion).collect()
+            servers::capacity_gates()
         } else if settings.has_runbooks() {
             settings.own_assertions()
         } else {

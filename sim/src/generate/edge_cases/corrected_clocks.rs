@@ -20,6 +20,7 @@ use crate::{
     scenario::{
         Action, ChangeAsked, ChangeKind, Operation, Scenario,
         clock_error::{RETURN_MS, exchange_ms},
+        conditional::conditional_key,
     },
 };
 

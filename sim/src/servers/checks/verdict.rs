@@ -28,7 +28,6 @@ use super::{
     version_inference::{EmptyRead, Time, Versions},
 };
 use crate::{
-    coverage::CapacityEvent,
     properties::{
         catalog::Guarantee,
         clock_causality,
@@ -121,10 +120,10 @@ impl Run<'_> {
         let has_joiner = ring.states().keys().any(|id| id.0 > self.scenario.cluster.nodes);
 
         for (has_happened, event) in [
-            (true, CapacityEvent::Zoned),
-            (has_weights, CapacityEvent::Weighted),
-            (ring.limits() != self.scenario.cluster.config.limits, CapacityEvent::LimitsRaised),
-            (has_joiner && !self.scenario.changes.is_empty(), CapacityEvent::MembersChanged),
+            (true, Sometimes::Zoned),
+            (has_weights, Sometimes::Weighted),
+            (ring.limits() != self.scenario.cluster.config.limits, Sometimes::LimitsRaised),
+            (has_joiner && !self.scenario.changes.is_empty(), Sometimes::MembersChanged),
         ] {
             if has_happened {
                 self.recorder.count(Topic::Event, <&str>::from(event));

@@ -38,7 +38,6 @@ use super::{
 };
 use crate::{
     checklist::Lifecycle,
-    coverage::CapacityEvent,
     scenario::Action,
     system::{Done, Happened, Store},
 };
@@ -285,13 +284,6 @@ impl Recorder {
     /// Counts an event of the workloads for client sessions.
     pub fn session_event(&self, event: SessionEvent) {
         self.count(Topic::Event, <&str>::from(event));
-    }
-
-    /// Logs and counts an event of full servers with zones.
-    pub fn capacity_event(&self, event: CapacityEvent) {
-        let name = <&str>::from(event);
-        self.log(name);
-        self.count(Topic::Event, name);
     }
 
     /// Like [`Recorder::sometimes`], but at most once in a run, so that a sweep counts seeds.

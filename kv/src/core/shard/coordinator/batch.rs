@@ -8,7 +8,7 @@
 //! responded, the write gets its version, and goes on in a batch of writes under a new operation id.
 
 use crate::core::{
-    env::{Counter, Env, Event, Reply, Request},
+    env::{Counter, Env, Reply, Request},
     message::MessageTag,
     message::{
         Body,
@@ -88,7 +88,7 @@ impl Shard {
 
                 let restore = Item { is_restore: true, ..item(key, Some(record), Timestamp(0)) };
                 self.push_item(restore, BatchKind::Writes, level);
-                env.count_event(Event::BatchItemRestored, 1);
+                env.count_event(Counter::BatchItemRestored, 1);
             }
             // Without a record of its own to compare, the coordinator fetches one.
             Request::Get { key, level, at_least: None } if !is_owner => {
@@ -225,8 +225,8 @@ impl Shard {
         let first = self.next_op;
         let count = batch.items.len();
         self.next_op = first.plus(count);
-        env.count_event(Event::BatchSent, 1);
-        env.count_event(Event::BatchItemSent, count);
+        env.count_event(Counter::BatchSent, 1);
+        env.count_event(Counter::BatchItemSent, count);
 
         // Each item is encoded once, whatever the number of its replicas.
         let record_bytes = if batch.is_write() { batch.bytes } else { 0 };

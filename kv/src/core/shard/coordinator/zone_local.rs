@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::{batch::PEER_ROTATION, get::first_choice};
 use crate::core::{
-    env::{Env, Event},
+    env::{Counter, Env},
     message::MessageTag,
     message::{
         Body,
@@ -72,7 +72,7 @@ impl Shard {
         let mut peers = Vec::new();
         let mut requests = NodeMap::<Vec<u8>>::default();
         for index in indices(items & batch.unanswered) {
-            env.count_event(Event::ZoneLocalRead, 1);
+            env.count_event(Counter::ZoneLocalRead, 1);
             let item = &batch.items[index];
             self.rank_peers(item.slot, turn, &mut peers);
             peers.sort_unstable();
@@ -98,7 +98,7 @@ impl Shard {
     pub(super) fn confirm_get(&self, op: OpId, get: &Get, env: &mut impl Env) {
         let GetPhase::Querying { answered, answers } = &get.phase else { return };
         let Some(response) = answers.first() else { return };
-        env.count_event(Event::ZoneLocalRead, 1);
+        env.count_event(Counter::ZoneLocalRead, 1);
 
         let mut encoded = Vec::new();
         BatchItem::comparison(0, get.key.as_bytes(), response.record.as_ref()).encode(&mut encoded);

@@ -7,7 +7,7 @@ use super::{
     requests::{Attempt, Get, GetPhase, Put, PutPhase, ReadResponse},
 };
 use crate::core::{
-    env::{Event, Trace},
+    env::{Counter, Trace},
     message::batch::indices,
     quorum::Tally,
     ring::NodeSet,
@@ -40,7 +40,7 @@ impl Shard {
     pub(crate) fn detach(&mut self, first: OpId, items: u64, env: &mut impl Trace) {
         let Some(batch) = self.batches.all.get(&first) else { return };
         for index in indices(batch.attached & items) {
-            env.count_event(Event::BatchItemDetached, 1);
+            env.count_event(Counter::BatchItemDetached, 1);
             let op = first.plus(index);
             let is_answered = batch.unanswered >> index & 1 == 0;
             match self.request_of(batch, index) {

@@ -22,7 +22,6 @@ use madsim::time::{Instant, sleep};
 
 use super::{REACTION_TIMEOUT, ballast::Ballast, violated};
 use crate::{
-    coverage::CapacityEvent,
     properties::catalog::Guarantee,
     scenario::capacity::CapacityDrill,
     servers::{
@@ -33,7 +32,7 @@ use crate::{
             peer_address,
             refusals::{advised_limit, is_for_memory},
         },
-        coverage::Exemption,
+        coverage::{Exemption, Sometimes},
         oracle::errors::{code, is_transient},
     },
 };
@@ -104,8 +103,8 @@ impl Session<'_, '_> {
         self.run.cluster.options(node)
     }
 
-    fn count(&self, event: CapacityEvent) {
-        self.run.recorder.capacity_event(event);
+    fn count(&self, event: Sometimes) {
+        self.run.recorder.sometimes(event);
     }
 
     /// Waits for one poll interval, and checks the rings that were decided meanwhile.
@@ -216,14 +215,14 @@ impl Session<'_, '_> {
     async fn request(&mut self, via: u32, words: &[&str]) -> Result<bool, Violation> {
         let mut reply = self.send(via, words).await?;
         if let Some(limit) = advised_limit(&reply) {
-            self.count(CapacityEvent::Refused);
+            self.count(Sometimes::RefusedForMemory);
             self.restart_advised(&reply, limit).await?;
 
             reply = self.send(via, words).await?;
             if advised_limit(&reply).is_some() {
                 return Err(violated(format!("wrong advice: {words:?} is refused again: {reply}")));
             }
-            self.count(CapacityEvent::AdviceFollowed);
+            self.count(Sometimes::AdviceFollowed);
         }
 
         if !reply.starts_with("ERR ") {

@@ -15,9 +15,8 @@ use madsim::time::Instant;
 
 use super::Session;
 use crate::{
-    coverage::CapacityEvent,
     scenario::capacity::CapacityStep,
-    servers::{cluster::refusals::advised_limit, drills::violated},
+    servers::{cluster::refusals::advised_limit, coverage::Sometimes, drills::violated},
 };
 
 /// The rounds of the failure detector that the members get to notice a death.
@@ -94,7 +93,7 @@ impl Session<'_, '_> {
         let Some(limit) = cluster.refusal(node).as_deref().and_then(advised_limit) else {
             return Ok(());
         };
-        self.count(CapacityEvent::JoinRefused);
+        self.count(Sometimes::JoinRefused);
         cluster.change_options(node, |options| options.max_memory = Some(limit));
         cluster.start(node);
 
@@ -138,7 +137,7 @@ impl Session<'_, '_> {
             let id = self.prepare_leave(*leaver);
             self.send(*via, &["RING", "LEAVE", &id.to_string()]).await?;
         }
-        self.count(CapacityEvent::LeavesQueued);
+        self.count(Sometimes::LeavesQueued);
 
         // Either may be refused or dropped, so there is no outcome to wait for.
         for _ in 0..2 {
@@ -188,13 +187,13 @@ impl Session<'_, '_> {
         self.wait_for_timeouts().await?;
         self.settle().await?;
         if !self.ring.has(id) {
-            self.count(CapacityEvent::Evicted);
+            self.count(Sometimes::EvictedWhenFilled);
             return Ok(());
         }
 
         let view = self.run.ring(others[0]).await;
         if view["held_back"].is_string() {
-            self.count(CapacityEvent::EvictionHeldBack);
+            self.count(Sometimes::EvictionHeldBack);
         }
         self.replace(node, false).await
     }
@@ -209,7 +208,7 @@ impl Session<'_, '_> {
         self.await_admission(node, Some(predecessor)).await?;
 
         if fails_once && self.ring.is_joint() {
-            self.count(CapacityEvent::ReplacementFailed);
+            self.count(Sometimes::ReplacementFailed);
             let first = self.member_at(node);
             self.run.cluster.crash(node);
             self.run.cluster.replace_disk(node, &self.nodes());
@@ -247,7 +246,7 @@ impl Session<'_, '_> {
             return Err(violated(message));
         }
 
-        self.count(CapacityEvent::Replaced);
+        self.count(Sometimes::Replaced);
         Ok(())
     }
 
@@ -266,7 +265,7 @@ impl Session<'_, '_> {
         for node in zone {
             self.replace(node, false).await?;
         }
-        self.count(CapacityEvent::ZoneReplaced);
+        self.count(Sometimes::ZoneReplaced);
         Ok(())
     }
 
@@ -292,13 +291,13 @@ impl Session<'_, '_> {
         self.run.cluster.crash(added[1]);
         self.replace(added[1], false).await?;
         self.settle().await?;
-        self.count(CapacityEvent::InterimNodeReplaced);
+        self.count(Sometimes::InterimNodeReplaced);
 
         let ids = Vec::from_iter(added.iter().map(|node| self.prepare_leave(*node)));
         if self.request(node, &["RING", "LEAVE-ZONE", &name]).await? {
             self.until("remove a zone", |session| !ids.iter().any(|id| session.ring.has(*id)))
                 .await?;
-            self.count(CapacityEvent::ZoneLeft);
+            self.count(Sometimes::ZoneLeft);
         }
         Ok(())
     }
