@@ -50,7 +50,7 @@ pub enum RingInput {
 }
 
 /// The id to which replies are addressed. No such actor exists.
-pub const CLIENTS: usize = 1_000;
+pub(crate) const CLIENTS: usize = 1_000;
 
 /// The index of a node's only shard.
 pub(crate) const ONLY_SHARD: u16 = 0;
@@ -103,7 +103,7 @@ pub enum Event {
 
 impl State {
     /// Starts a node from its recovered journal. It uses the ring `first` if the journal has none.
-    pub fn start(
+    pub(crate) fn start(
         node: NodeId,
         config: &NodeConfig,
         first: &Arc<Ring>,
@@ -125,7 +125,7 @@ impl State {
     }
 
     /// Handles one event, routing it as the real node does.
-    pub fn handle(&mut self, event: Event, env: &mut (impl Env + TopologyEnv)) {
+    pub(crate) fn handle(&mut self, event: Event, env: &mut (impl Env + TopologyEnv)) {
         match event {
             Event::Request(id, request) => {
                 let slot = self.slot_of(request.key());
@@ -184,12 +184,12 @@ impl State {
 }
 
 /// Returns the node id of an actor. Actors count from 0, and nodes from 1.
-pub fn node_of(id: Id) -> NodeId {
+pub(crate) fn node_of(id: Id) -> NodeId {
     NodeId(u32::try_from(usize::from(id) + 1).expect("few actors"))
 }
 
 /// Returns the actor id of a node.
-pub fn actor_of(node: NodeId) -> Id {
+pub(crate) fn actor_of(node: NodeId) -> Id {
     Id::from(index_of(node))
 }
 

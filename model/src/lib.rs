@@ -4,8 +4,7 @@
 //! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`], so no protocol
 //! logic is duplicated. [`world`] defines the possible actions, and [`models`] defines the models.
 
-pub mod actor;
-#[doc(hidden)]
+mod actor;
 pub mod conditional;
 mod coverage;
 pub mod models;
@@ -13,7 +12,6 @@ pub mod path;
 pub mod replay;
 pub mod report;
 pub mod shortest;
-#[doc(hidden)]
 pub mod summary;
 pub mod trace;
 mod watchdog;

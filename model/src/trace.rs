@@ -200,7 +200,7 @@ impl Publish for Step {
 }
 
 /// Replays a recorded run in the model, step by step.
-pub struct Follower {
+pub(crate) struct Follower {
     config: NodeConfig,
     ring: Arc<Ring>,
     nodes: BTreeMap<NodeId, Node>,

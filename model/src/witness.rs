@@ -41,7 +41,6 @@ const VERBS: [&str; 11] = [
 
 /// A path to a violation. [`Display`] and [`FromStr`] write and read its file format.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Witness {
     /// The model's name.
     pub model: String,
@@ -53,7 +52,6 @@ pub struct Witness {
 
 /// The result of a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Replayed {
     /// The number of steps taken. If the witness has more, the next one was not enabled.
     pub followed: usize,
@@ -63,7 +61,6 @@ pub struct Replayed {
 
 /// The reason why a witness cannot be read or replayed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum WitnessError {
     /// The header with this name is missing or empty.
     #[error("the `{0}:` line is missing; a witness starts with `model: NAME` and `property: NAME`")]

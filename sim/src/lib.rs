@@ -8,13 +8,12 @@
 //! node simulation ignores knobs and probes, and the full-server simulation ([`servers`]) is unavailable.
 
 pub mod adapter;
-#[doc(hidden)]
 pub mod checklist;
 pub mod commands;
 pub mod coverage;
 mod exemptions;
 pub mod generate;
-pub mod invariants;
+mod invariants;
 pub mod judge;
 pub mod operator;
 pub mod properties;
@@ -26,7 +25,6 @@ pub mod servers;
 mod story;
 pub mod system;
 pub mod text;
-#[doc(hidden)]
 pub mod watchdog;
 
 /// Runs and models make many small allocations. A fuzzer supplies its own allocator.

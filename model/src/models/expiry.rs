@@ -59,7 +59,7 @@ fn setup(last_clock_us: u64) -> Setup {
 }
 
 /// Returns the `expiry` model, in which the value has expired on every clock.
-pub fn over() -> ClusterModel {
+pub(crate) fn over() -> ClusterModel {
     let setup = Setup {
         name: "expiry",
         about: "a value is over, becomes a tombstone and is collected, while older messages are on their way",
@@ -85,7 +85,7 @@ pub fn over() -> ClusterModel {
 }
 
 /// Returns the `expiry-late` model, in which the value has not expired on one replica's clock.
-pub fn late() -> ClusterModel {
+pub(crate) fn late() -> ClusterModel {
     let Replicas { other, last, .. } = replicas();
     let setup = Setup {
         name: "expiry-late",

@@ -1,13 +1,13 @@
 //! The models, one file for each protocol or guarantee.
 
-pub mod convergence;
-pub mod expiry;
-pub mod hints;
-pub mod paxos;
+pub(crate) mod convergence;
+pub(crate) mod expiry;
+pub(crate) mod hints;
+pub(crate) mod paxos;
 pub mod put_get;
 pub mod quorum;
 pub mod register;
-pub mod restart;
-pub mod ring_change;
-pub mod session;
-pub mod tombstones;
+pub(crate) mod restart;
+pub(crate) mod ring_change;
+pub(crate) mod session;
+pub(crate) mod tombstones;

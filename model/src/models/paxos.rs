@@ -79,7 +79,7 @@ pub fn model() -> ClusterModel {
 }
 
 /// Returns the `paxos-joint` model, in which one member cancels a ring change while another evicts a member.
-pub fn joint() -> ClusterModel {
+pub(crate) fn joint() -> ClusterModel {
     // The nodes start at epoch 2, on the joint ring in which n3 is leaving. They compete for epoch 3: the
     // cancellation would end the change, and the eviction would give another joint ring.
     let first = ring_of(3, SLOTS);

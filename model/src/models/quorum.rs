@@ -34,7 +34,7 @@ pub fn model() -> ClusterModel {
 
 /// Returns the `quorum-again` model, in which a write is reissued and acknowledgements of its first attempt arrive
 /// late.
-pub fn again() -> ClusterModel {
+pub(crate) fn again() -> ClusterModel {
     let setup = Setup {
         name: "quorum-again",
         about: "QUORUM: a write by a clock that is behind, and a read after it",

@@ -59,7 +59,7 @@ pub fn model() -> ClusterModel {
 }
 
 /// Returns the `register-lossy` model: a writer and a client that reads twice, with message loss and early timers.
-pub fn lossy() -> ClusterModel {
+pub(crate) fn lossy() -> ClusterModel {
     let plans = vec![vec![put(1, "a", LEVEL)], vec![get(2, LEVEL), get(3, LEVEL)]];
     let budget = Budget { losses: 1, doubles: 1, hedges: 1, timeouts: 1, ..Budget::default() };
     let setup = Setup {

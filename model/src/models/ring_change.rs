@@ -137,7 +137,7 @@ fn abd(name: &'static str, about: &'static str, plans: Vec<Vec<PlannedRequest>>)
 }
 
 /// ABC -> ABD: C writes on its old ring.
-pub fn replaced() -> ClusterModel {
+pub(crate) fn replaced() -> ClusterModel {
     let about = "a member is replaced by another, and goes on writing";
     base(Setup { states: 507_209, ..abd("ring-replaced", about, plans(3, [1, 4])) })
 }
@@ -149,7 +149,7 @@ pub fn stale() -> ClusterModel {
 }
 
 /// ABC -> A: the remaining node pulls from the evicted ones.
-pub fn shrunk() -> ClusterModel {
+pub(crate) fn shrunk() -> ClusterModel {
     base(Setup {
         name: "ring-shrunk",
         about: "two of three members go",
@@ -177,7 +177,7 @@ pub fn dead() -> ClusterModel {
 }
 
 /// ABC -> ABD -> D: the second change starts while the first is in progress.
-pub fn again() -> ClusterModel {
+pub(crate) fn again() -> ClusterModel {
     base(Setup {
         name: "ring-again",
         about: "a joint ring is followed by another joint ring",
@@ -193,7 +193,7 @@ pub fn again() -> ClusterModel {
 ///
 /// Safety rests on the joint quorums, each of which includes a majority of ABC at any epoch. Pulls are omitted because
 /// the change never completes, so D has only the writes that it is sent. Only every other read of a node queries D.
-pub fn cancelled() -> ClusterModel {
+pub(crate) fn cancelled() -> ClusterModel {
     let setup = Setup {
         name: "ring-cancelled",
         about: "a member is to be replaced by another, and that is given up",
@@ -209,7 +209,7 @@ pub fn cancelled() -> ClusterModel {
 
 /// ABC -> ACD: B leaves, and hands over a write that may exist nowhere else, because it was made at ONE. D pulls from A
 /// and C, and so does not get the write from B that way.
-pub fn left() -> ClusterModel {
+pub(crate) fn left() -> ClusterModel {
     let level = Level::Quorum;
     let setup = Setup {
         name: "ring-leave",
@@ -240,7 +240,7 @@ pub fn left() -> ClusterModel {
 }
 
 /// AB -> CD: every replica is replaced, and B writes on its old ring.
-pub fn both() -> ClusterModel {
+pub(crate) fn both() -> ClusterModel {
     base(Setup {
         name: "ring-both",
         about: "both owners are replaced at once",
@@ -253,7 +253,7 @@ pub fn both() -> ClusterModel {
 }
 
 /// ABC -> ABD with a slot of several pages: C writes while D pulls the records on both sides of the key.
-pub fn paged() -> ClusterModel {
+pub(crate) fn paged() -> ClusterModel {
     let level = Level::Quorum;
     let plans = vec![vec![put(3, "a", level)], vec![get(4, level)]];
     let about = "a member is replaced by another, which pulls its slot in pages";
@@ -262,7 +262,7 @@ pub fn paged() -> ClusterModel {
 
 /// AB -> AC or BC: the remaining node purges the key's tombstone, before or after the change. The deleted value must
 /// not return through C's pull, a duplicated message or the replaced node.
-pub fn deleted() -> ClusterModel {
+pub(crate) fn deleted() -> ClusterModel {
     let level = Level::Quorum;
     let first = ring_of(2, SLOTS);
     // The key's first replica drives tombstone GC.

@@ -7,7 +7,7 @@ mod actions;
 mod coverage;
 mod envelope;
 mod setup;
-pub mod steps;
+pub(crate) mod steps;
 pub mod transition;
 mod transition_cache;
 
@@ -142,23 +142,25 @@ pub mod broken {
     /// The core's own assertions.
     pub const INVARIANT: &str = "the core's invariants hold";
     /// P0, read validity.
-    pub const P0: &str = "P0: a read finds what was written, or nothing";
+    pub(crate) const P0: &str = "P0: a read finds what was written, or nothing";
     /// P1, convergence.
-    pub const P1: &str = "P1: quiet owners are equal, and not older than an ok write";
+    pub(crate) const P1: &str = "P1: quiet owners are equal, and not older than an ok write";
     /// P2, monotonic replicas.
-    pub const P2: &str = "P2: a replica's version never goes back";
+    pub(crate) const P2: &str = "P2: a replica's version never goes back";
     /// P3 and P4, quorum visibility and monotonic reads.
-    pub const P3_P4: &str = "P3, P4: quorum reads see quorum writes and reads that ended before";
+    pub(crate) const P3_P4: &str =
+        "P3, P4: quorum reads see quorum writes and reads that ended before";
     /// P6, write order, strengthened: a write also supersedes what earlier reads returned.
-    pub const P6: &str = "P6: quorum writes beat quorum writes and reads that ended before";
+    pub(crate) const P6: &str = "P6: quorum writes beat quorum writes and reads that ended before";
     /// P7, session guarantees.
-    pub const P7: &str = "P7: a session reads what it wrote or read before, or newer, or fails";
+    pub(crate) const P7: &str =
+        "P7: a session reads what it wrote or read before, or newer, or fails";
     /// A node drops a record only after every replica has it.
-    pub const DROPPED: &str = "nobody drops what an owner of the newest ring lacks";
+    pub(crate) const DROPPED: &str = "nobody drops what an owner of the newest ring lacks";
     /// P11, no resurrection.
-    pub const P11: &str = "P11: once a tombstone is collected no owner has what it hid";
+    pub(crate) const P11: &str = "P11: once a tombstone is collected no owner has what it hid";
     /// P9, unique versions.
-    pub const P9: &str = "P9: a version names one write";
+    pub(crate) const P9: &str = "P9: a version names one write";
 }
 
 /// Returns the nodes that must report before `next` follows `last`: none, unless it completes a change.
@@ -220,7 +222,7 @@ impl ClusterModel {
     }
 
     /// Returns the model's rings, in order.
-    pub fn rings(&self) -> &[Arc<Ring>] {
+    pub(crate) fn rings(&self) -> &[Arc<Ring>] {
         &self.rings
     }
 
@@ -237,7 +239,7 @@ impl ClusterModel {
     }
 
     /// Adds P11: no node holds a value that a purged tombstone deleted.
-    pub fn forbids_resurrection(self) -> Self {
+    pub(crate) fn forbids_resurrection(self) -> Self {
         self.always(broken::P11, |_, world| {
             let collected = world.collected();
             !world.held().flatten().any(|record| record.version.timestamp < collected)
@@ -245,12 +247,12 @@ impl ClusterModel {
     }
 
     /// Adds P1, which is checked in quiescent states.
-    pub fn converges(self) -> Self {
+    pub(crate) fn converges(self) -> Self {
         self.always(broken::P1, Self::has_converged).sometimes("all is quiet", Self::is_quiescent)
     }
 
     /// Returns the key's version on each old and new replica of the latest decided ring.
-    pub fn owned(&self, world: &ModelState) -> impl Iterator<Item = Option<Version>> {
+    pub(crate) fn owned(&self, world: &ModelState) -> impl Iterator<Item = Option<Version>> {
         let ring = &self.rings[world.decided - 1];
         let owners = ring.owners(ring.slot_of(KEY)).all().iter();
         owners.map(|owner| world.node(*owner).version())
@@ -293,7 +295,7 @@ impl ClusterModel {
     }
 
     /// Returns whether all clients have completed their plans.
-    pub fn is_served(&self, world: &ModelState) -> bool {
+    pub(crate) fn is_served(&self, world: &ModelState) -> bool {
         let mut clients = world.clients.iter().zip(&self.setup.plans);
         clients.all(|(client, plan)| client.outcomes.len() == plan.len())
     }
@@ -305,7 +307,7 @@ impl ClusterModel {
     }
 
     /// Returns whether the network is empty, and all requests and final anti-entropy passes are done.
-    pub fn is_quiescent(&self, world: &ModelState) -> bool {
+    pub(crate) fn is_quiescent(&self, world: &ModelState) -> bool {
         world.network.is_empty() && self.is_served(world) && world.rounds == self.rounds()
     }
 }
@@ -371,26 +373,26 @@ impl ModelState {
     }
 
     /// Returns whether any request ended in this failure.
-    pub fn has_failure(&self, failure: Failure) -> bool {
+    pub(crate) fn has_failure(&self, failure: Failure) -> bool {
         let mut all = (0..self.clients.len()).flat_map(|client| self.replies(client));
         all.any(|reply| *reply == Reply::Failed(failure))
     }
 
     /// Returns whether a reissued write is in flight.
-    pub fn has_reissued(&self) -> bool {
+    pub(crate) fn has_reissued(&self) -> bool {
         let is_reissue =
             |body: &Body| matches!(body, Body::KeyRequest(KeyRequest::Write { again: true, .. }));
         self.network.iter().any(|envelope| is_reissue(&envelope.message.body))
     }
 
     /// Returns the highest GC horizon of the key's slot on any node, or zero if nothing was purged.
-    pub fn collected(&self) -> Timestamp {
+    pub(crate) fn collected(&self) -> Timestamp {
         let slot = self.nodes[0].topology.ring().slot_of(KEY);
         self.nodes.iter().map(|node| node.shard.horizon(slot)).max().unwrap_or_default()
     }
 
     /// Returns whether any node has purged a tombstone.
-    pub fn has_collected(&self) -> bool {
+    pub(crate) fn has_collected(&self) -> bool {
         self.collected().0 > 0
     }
 

@@ -58,7 +58,8 @@ impl JournalSpec {
     }
 
     /// Returns the maximum number of failed fsyncs, and the N of their one-in-N rate.
-    pub fn failing_syncs(&self) -> (u32, u32) {
+    #[cfg(madsim)]
+    pub(crate) fn failing_syncs(&self) -> (u32, u32) {
         (self.sync_fails, self.disks().sync_fails_one_in)
     }
 
@@ -144,7 +145,7 @@ pub fn open(
 }
 
 /// Returns whether two sequences of entries recover to the same state.
-pub fn journals_equivalent(found: &[Entry], appended: &[Entry]) -> bool {
+pub(crate) fn journals_equivalent(found: &[Entry], appended: &[Entry]) -> bool {
     let replay = |entries: &[Entry]| Recovered::replay(entries.iter().cloned());
     replay(found) == replay(appended)
 }

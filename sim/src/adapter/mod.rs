@@ -3,5 +3,5 @@
 pub mod disk;
 pub(crate) mod exchange;
 pub mod journal;
-pub mod ports;
+pub(crate) mod ports;
 pub(crate) mod timer;

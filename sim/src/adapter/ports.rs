@@ -69,7 +69,7 @@ impl<S: System<Message = Box<Message>>> SimPorts<S> {
 
     /// Unboxes a message, and keeps the box for reuse.
     #[inline]
-    pub fn unpack(&self, mut boxed: Box<Message>) -> Message {
+    pub(crate) fn unpack(&self, mut boxed: Box<Message>) -> Message {
         let placeholder = Message { epoch: Epoch(0), body: TopologyBody::Synced.into() };
         let message = std::mem::replace(&mut *boxed, placeholder);
         self.spare.borrow_mut().push(boxed);

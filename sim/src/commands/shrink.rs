@@ -144,17 +144,6 @@ fn as_replayed(world: World, plan: &Plan) -> Plan {
     }
 }
 
-/// Runs a scenario, and writes its report: one self-contained HTML page.
-///
-/// # Errors
-///
-/// The file cannot be written.
-pub fn save_report(world: World, scenario: &Scenario, path: &Path) -> Result<()> {
-    let keep_text = true;
-    let verdict = world.run(scenario, keep_text);
-    file::replace(path, &story::timeline::html::<Store>(scenario, &verdict))
-}
-
 /// Returns the path of the report beside a saved scenario, or `None` if the scenario went to a device or a link.
 fn report_path(scenario: &Path) -> Option<PathBuf> {
     let is_file = scenario.symlink_metadata().is_ok_and(|metadata| metadata.is_file());

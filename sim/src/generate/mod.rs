@@ -6,7 +6,6 @@
 //!
 //! Source: Groce et al., "Swarm Testing" (2012).
 
-#[doc(hidden)]
 pub mod capacity;
 mod conditional;
 pub mod dense;
@@ -19,13 +18,11 @@ pub(crate) mod fuzz;
 mod incidents;
 pub(crate) mod keys;
 mod mixed;
-#[doc(hidden)]
 pub mod runbook;
 mod simplify;
 pub(crate) mod slow_member;
 pub(crate) mod tuning;
 mod workload;
-#[doc(hidden)]
 pub mod zones;
 
 use harness::{

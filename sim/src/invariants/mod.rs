@@ -11,11 +11,11 @@ mod exchanges;
 pub mod hints;
 mod lead;
 mod monitors;
-pub mod ownership;
+pub(crate) mod ownership;
 mod pauses;
 mod purges;
-pub mod quorum_durability;
-pub mod ring_history;
+pub(crate) mod quorum_durability;
+pub(crate) mod ring_history;
 mod rounds;
 mod status;
 mod versions;
@@ -453,14 +453,14 @@ impl StoreWatch {
     }
 
     /// Records a simultaneous crash of all nodes.
-    pub fn all_crash(&mut self, at_us: u64, nodes: impl Iterator<Item = NodeId>) {
+    pub(crate) fn all_crash(&mut self, at_us: u64, nodes: impl Iterator<Item = NodeId>) {
         let kept = BTreeMap::new();
         let away = nodes.collect();
         self.all_crashed.push(AllCrashed { at_us, kept, away });
     }
 
     /// Records that a node has lost its disk and will never restart.
-    pub fn never_starts(&mut self, node: NodeId) {
+    pub(crate) fn never_starts(&mut self, node: NodeId) {
         for crash in &mut self.all_crashed {
             crash.gone(node);
         }

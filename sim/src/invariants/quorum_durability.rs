@@ -100,7 +100,7 @@ struct Change {
 
 impl QuorumDurability {
     /// Records that a new ring became durable on a node.
-    pub fn has_ring(&mut self, node: NodeId, at_us: u64) {
+    pub(crate) fn has_ring(&mut self, node: NodeId, at_us: u64) {
         self.rings_since.insert(node, at_us);
     }
 
@@ -171,7 +171,7 @@ impl QuorumDurability {
     /// # Errors
     ///
     /// The node reports too early.
-    pub fn check_report(
+    pub(crate) fn check_report(
         &mut self,
         hosts: &Hosts<Store>,
         ring: &Ring,
@@ -243,7 +243,7 @@ impl QuorumDurability {
     /// # Errors
     ///
     /// Too few replicas have such a version.
-    pub fn ring_decided(
+    pub(crate) fn ring_decided(
         &mut self,
         hosts: &Hosts<Store>,
         is_purged: IsPurged<'_>,

@@ -57,7 +57,7 @@ impl Rings {
     }
 
     /// Returns whether every ring had at least two members that were not joining.
-    pub fn always_had_peers(&self) -> bool {
+    pub(crate) fn always_had_peers(&self) -> bool {
         self.by_epoch.values().all(|ring| ring.old_members() >= 2)
     }
 

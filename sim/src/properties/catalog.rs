@@ -14,7 +14,6 @@ use crate::checklist;
 /// [`Property`](super::Property), this list has every property, and can grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the manual defines each under this name")]
 pub enum Guarantee {
     ReadValidity,
@@ -71,7 +70,8 @@ impl Guarantee {
 }
 
 /// The names of P0 to P19, indexed by number.
-pub const NAMES: [&str; 20] = *<Guarantee as strum::VariantNames>::VARIANTS.first_chunk().unwrap();
+pub(crate) const NAMES: [&str; 20] =
+    *<Guarantee as strum::VariantNames>::VARIANTS.first_chunk().unwrap();
 
 thread_local! {
     /// The number of checks in the current run, indexed by property number.

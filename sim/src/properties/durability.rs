@@ -39,7 +39,7 @@ impl AllCrashed {
     }
 
     /// Records that a node will never restart: its disk is lost, or it is no longer needed.
-    pub fn gone(&mut self, node: NodeId) {
+    pub(crate) fn gone(&mut self, node: NodeId) {
         self.away.remove(&node);
     }
 

@@ -115,7 +115,7 @@ impl Evidence {
 
     /// Returns whether a version is at or below its slot's GC horizon. The replicas then reject it from a former
     /// replica.
-    pub fn is_beyond_horizon(&self, key: &str, version: Version) -> bool {
+    pub(crate) fn is_beyond_horizon(&self, key: &str, version: Version) -> bool {
         let slot = self.ring.slot_of(key);
         let of_slot =
             self.collected.iter().filter(|(other, _)| self.ring.slot_of(other.as_str()) == slot);
@@ -125,7 +125,7 @@ impl Evidence {
 
     /// Returns the version of each key that its replicas hold at the end; if they differ, that of the highest node id.
     /// If no replica holds the key, its purged tombstone counts.
-    pub fn last_versions(&self) -> BTreeMap<String, Version> {
+    pub(crate) fn last_versions(&self) -> BTreeMap<String, Version> {
         let collected = self.collected.iter();
         let mut last: BTreeMap<String, Version> =
             collected.map(|(key, version)| (key.as_str().to_string(), *version)).collect();

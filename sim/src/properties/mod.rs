@@ -13,7 +13,7 @@ pub mod no_delayed_writes;
 pub mod no_resurrection;
 pub(crate) mod observations;
 pub mod read_validity;
-pub mod scan_completeness;
+pub(crate) mod scan_completeness;
 pub(crate) mod settled_writes;
 pub(crate) mod slow_minority;
 pub mod unique_versions;

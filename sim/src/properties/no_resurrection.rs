@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The verb for purging a tombstone in violation messages.
-pub const COLLECTED: &str = "purged";
+pub(crate) const COLLECTED: &str = "purged";
 
 /// Checks the reads at QUORUM and above that returned a value after an acknowledged delete.
 pub fn check(history: &History) -> Result<(), Violation> {
@@ -106,7 +106,7 @@ impl Collected {
     }
 
     /// Records that a replica raised a slot's GC horizon, by purging or by adopting another replica's horizon.
-    pub fn record_horizon(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
+    pub(crate) fn record_horizon(&mut self, at_us: u64, slot: Slot, horizon: Timestamp) {
         let horizons = self.horizons.entry(slot).or_default();
         if horizons.iter().all(|known| known.timestamp < horizon) {
             horizons.push(Horizon { at_us, timestamp: horizon });
@@ -114,7 +114,7 @@ impl Collected {
     }
 
     /// Returns when the slot's GC horizon first reached this version. From then on a replica may lack such a tombstone.
-    pub fn since(&self, slot: Slot, version: Version) -> Option<u64> {
+    pub(crate) fn since(&self, slot: Slot, version: Version) -> Option<u64> {
         let horizons = self.horizons.get(&slot)?;
         let first = horizons.iter().find(|horizon| horizon.timestamp >= version.timestamp)?;
         Some(first.at_us)
@@ -177,7 +177,7 @@ impl Collected {
 }
 
 /// Returns whether a node is a current replica of a key on its own ring, as opposed to an incoming one.
-pub fn is_old_owner(hosts: &Hosts<Store>, id: NodeId, key: &Key) -> bool {
+pub(crate) fn is_old_owner(hosts: &Hosts<Store>, id: NodeId, key: &Key) -> bool {
     let is_old = inspect(hosts, id, |node| {
         let ring = node.ring();
         ring.owners(ring.slot_of(key.as_str())).is_old(id)

@@ -35,7 +35,6 @@ impl World {
 
     /// Like [`World::fit`], and adds edge cases: unusual keys, long outages, the loss of one kind of message, graceful
     /// stops and stray files.
-    #[doc(hidden)]
     pub fn fit_with_edge_cases(self, scenario: Scenario) -> Scenario {
         let mut scenario = self.fit(edge_cases::add(scenario, self));
         match self {
@@ -98,7 +97,7 @@ impl World {
     }
 }
 
-/// Runs a scenario with full servers. Each run gets its own thread, because std seeds its hash maps once per thread.
+/// Runs a scenario with full servers. Each run gets its own thread.
 fn run_servers(scenario: &Scenario, keep_text: bool) -> Verdict {
     let run = || guard::guarded(World::Full, scenario, || servers::run_here(scenario, keep_text));
     thread::scope(|scope| scope.spawn(run).join().expect("panics are caught"))

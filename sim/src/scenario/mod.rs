@@ -7,7 +7,6 @@ mod admin_request;
 pub(crate) mod capacity;
 pub(crate) mod clock_error;
 mod cluster;
-#[doc(hidden)]
 pub mod conditional;
 pub(crate) mod edge_cases;
 pub mod file;

@@ -267,13 +267,11 @@ impl Tuning {
     }
 
     /// Returns whether a runbook replaces the scenario's operations, faults and changes.
-    #[doc(hidden)]
     pub fn has_runbook(&self) -> bool {
         self.runbook.is_some()
     }
 
     /// Returns the nodes that the faults of this tuning name.
-    #[doc(hidden)]
     pub fn faulty_nodes(&self) -> impl Iterator<Item = u32> {
         let stopped = self.graceful_stops.iter().map(|stop| stop.node);
         let moved = self.moved_address.map(|moved| moved.node);

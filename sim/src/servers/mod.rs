@@ -29,7 +29,6 @@ use std::{
     collections::VecDeque,
     path::Path,
     sync::{Arc, atomic::Ordering},
-    thread,
     time::Duration,
 };
 
@@ -49,9 +48,10 @@ use madsim::{
 use pipes::{Link, Network};
 
 pub use self::{
-    adapt_scenario::{check_commands, fit},
-    coverage::{capacity_gates, gates, zone_gates},
+    adapt_scenario::check_commands,
+    coverage::{capacity_gates, zone_gates},
 };
+pub(crate) use self::{adapt_scenario::fit, coverage::gates};
 use self::{
     checks::Complaint,
     cluster::Cluster,
@@ -84,13 +84,7 @@ const MAX_WRITES: u64 = 2_000_000;
 /// Runs a scenario with full servers, and reports a panic as an invariant violation. `keep_text` retains the event log
 /// and the events for a story.
 ///
-/// Each run gets its own thread, because std seeds its hash maps once per thread.
-pub fn run_caught(scenario: &Scenario, keep_text: bool) -> Verdict {
-    thread::scope(|scope| scope.spawn(|| run_here(scenario, keep_text)).join())
-        .expect("panics are caught")
-}
-
-/// Like [`run_caught`], on this thread, which must be a new one.
+/// The thread must be a new one, because std seeds its hash maps once per thread.
 pub(crate) fn run_here(scenario: &Scenario, keep_text: bool) -> Verdict {
     let verdict = caught(|| crate::properties::catalog::counted(|| run(scenario, keep_text)));
     Verdict { cpu_beside: thread_cpu(), ..verdict }

@@ -16,12 +16,13 @@ pub struct History {
 
 impl History {
     /// Returns each key with the history indices of its operations, in key order.
-    pub fn by_key(&self) -> impl Iterator<Item = (&str, &[usize])> {
+    pub(crate) fn by_key(&self) -> impl Iterator<Item = (&str, &[usize])> {
         self.indices.iter().map(|indices| (self.all[indices[0]].action.key(), &indices[..]))
     }
 
     /// Returns the operations.
-    pub fn into_vec(self) -> Vec<Done> {
+    #[cfg(madsim)]
+    pub(crate) fn into_vec(self) -> Vec<Done> {
         self.all
     }
 }

@@ -44,7 +44,7 @@ pub type OnDisk = BTreeMap<Key, Version>;
 
 /// Returns whether a node ever durably stored this version of a key or a newer one, or has a durable GC horizon at or
 /// above it.
-pub fn stored_or_purged(
+pub(crate) fn stored_or_purged(
     hosts: &Hosts<Store>,
     id: NodeId,
     key: &Key,
@@ -62,7 +62,12 @@ pub fn stored_or_purged(
 }
 
 /// Returns whether a node ever durably stored this version of a key or a newer one.
-pub fn stored_durably(hosts: &Hosts<Store>, id: NodeId, key: &Key, version: Version) -> bool {
+pub(crate) fn stored_durably(
+    hosts: &Hosts<Store>,
+    id: NodeId,
+    key: &Key,
+    version: Version,
+) -> bool {
     has_entry(hosts, id, |entry| match entry {
         Entry::Record(entry_key, record) => record.version >= version && entry_key == key,
         _ => false,

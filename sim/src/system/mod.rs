@@ -6,7 +6,7 @@
 
 mod compaction;
 pub mod history;
-pub mod journal_view;
+pub(crate) mod journal_view;
 pub(crate) mod message_filter;
 mod ring_requests;
 mod scheduler;
@@ -461,7 +461,7 @@ pub fn found_at(done: &Done) -> Option<(u64, Option<&Record>)> {
 }
 
 /// Applies a function to a node. Returns `None` if the node is not running.
-pub fn inspect<T>(
+pub(crate) fn inspect<T>(
     hosts: &Hosts<Store>,
     id: NodeId,
     f: impl FnOnce(&Node<SimPorts>) -> T,

@@ -69,7 +69,7 @@ pub struct TraceStep {
 }
 
 /// Converts the steps of a recorded run to the store's own types.
-pub fn trace_steps(steps: Vec<RecordedStep<Store>>) -> Vec<TraceStep> {
+pub(crate) fn trace_steps(steps: Vec<RecordedStep<Store>>) -> Vec<TraceStep> {
     steps.into_iter().map(trace_step).collect()
 }
 

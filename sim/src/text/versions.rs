@@ -17,7 +17,7 @@ pub fn true_time(at: u64) -> Timestamp {
 const ABSOLUTE_DIGITS: usize = 13;
 
 /// Formats a version as `TIME@NODE`, with the time of the coordinator's clock as [`format_timestamp`] formats it.
-pub fn format_version(version: impl Into<Option<Version>>) -> String {
+pub(crate) fn format_version(version: impl Into<Option<Version>>) -> String {
     match version.into() {
         Some(version) => format!("{}@{}", format_timestamp(version.timestamp), version.node),
         None => "nothing".into(),
@@ -26,12 +26,12 @@ pub fn format_version(version: impl Into<Option<Version>>) -> String {
 
 /// Formats a timestamp as milliseconds since the start of the run, followed by the logical counter if that is not zero.
 /// An earlier timestamp, as from a slow clock or a full server, has the absolute form of the JSON history instead.
-pub fn format_timestamp(timestamp: Timestamp) -> String {
+pub(crate) fn format_timestamp(timestamp: Timestamp) -> String {
     if timestamp.micros() < START_US { timestamp.to_string() } else { relative_ms(timestamp) }
 }
 
 /// Finds the versions in a text that [`format_version`] formatted, with their byte ranges, in order.
-pub fn find_versions(text: &str) -> Vec<(Range<usize>, Version)> {
+pub(crate) fn find_versions(text: &str) -> Vec<(Range<usize>, Version)> {
     let is_of_time = |c: char| c.is_ascii_digit() || c == '.' || c == '+';
     let mut versions = Vec::new();
     let mut end_of_last = 0;

@@ -1,7 +1,6 @@
 //! The guarantees of the consistency levels.
 
 pub(crate) mod conditional;
-#[doc(hidden)]
 pub mod key_spec;
 pub mod linearizability;
 pub mod monotonic_reads;
