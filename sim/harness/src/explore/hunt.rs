@@ -80,16 +80,6 @@ pub fn hunt<S: HasProperties>(
 where
     ScenarioOf<S>: Sync + Send,
 {
-    hunt_inputs(config, fresh, run, progress)
-}
-
-/// Like [`hunt`], for inputs of any type.
-pub fn hunt_inputs<S: HasProperties, I: Sync>(
-    config: Hunt,
-    fresh: impl Fn(u64) -> I,
-    run: impl Fn(&I, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(u64, usize),
-) -> HuntResult<I> {
     let mut random = Random::new(config.seed, "hunt");
     let before = thread_cpu();
     let mut total =
@@ -97,7 +87,7 @@ pub fn hunt_inputs<S: HasProperties, I: Sync>(
 
     while total.runs < config.runs && total.failed.is_none() {
         let remaining = usize::try_from(config.runs - total.runs).unwrap_or(BATCH);
-        let batch: Vec<I> =
+        let batch: Vec<_> =
             (0..BATCH.min(remaining)).map(|_| fresh(random.random_range(0..u64::MAX))).collect();
         let results = run_all(&batch, config.jobs, &run);
 

@@ -5,14 +5,11 @@ use crate::{
         fault::FaultKind,
         network::Sent,
         plan::{Plan, PlannedFault},
-        scenario::{Action, Operation, Setup},
+        scenario::{Action, Operation},
     },
-    interface::system::{RecordedOperationOf, ScenarioOf, System},
+    interface::system::{PlanOf, RecordedOperationOf, ScenarioOf, System},
     run::clients::AUDITOR,
 };
-
-/// A plan of a system, whose cluster has the type `C`.
-pub(super) type TunedPlan<S, C> = Plan<C, <S as System>::Action, <S as System>::Wish>;
 
 /// A system whose scenarios can be shrunk.
 pub trait Shrinkable: System {
@@ -57,10 +54,10 @@ pub(super) fn independent_operations<S: System>(
 }
 
 /// Returns the variants of a scenario that have the [`independent_operations`] of its history.
-pub(super) fn with_independent_operations<S: System, C: Setup>(
-    scenario: &TunedPlan<S, C>,
+pub(super) fn with_independent_operations<S: System>(
+    scenario: &PlanOf<S>,
     history: &[RecordedOperationOf<S>],
-) -> Vec<TunedPlan<S, C>> {
+) -> Vec<PlanOf<S>> {
     let mut independent = scenario.clone();
     independent.operations = independent_operations::<S>(history);
 
@@ -124,13 +121,13 @@ pub(super) fn renumbered<C: Clone, A: Clone, W: Clone>(
 }
 
 /// Returns simplifications of a scenario, the most aggressive first.
-pub(super) fn simpler<S: Shrinkable, C: Setup>(
-    scenario: &TunedPlan<S, C>,
-    simpler_clusters: fn(&C, u32) -> Vec<C>,
-) -> Vec<TunedPlan<S, C>> {
+pub(super) fn simpler<S: Shrinkable>(
+    scenario: &PlanOf<S>,
+    simpler_clusters: fn(&S::Setup, u32) -> Vec<S::Setup>,
+) -> Vec<PlanOf<S>> {
     // Each variant makes one change. One that changes nothing would always succeed, and is left out.
     let mut all = Vec::new();
-    let mut add_variant = |change: &dyn Fn(&mut TunedPlan<S, C>)| {
+    let mut add_variant = |change: &dyn Fn(&mut PlanOf<S>)| {
         let mut simpler = scenario.clone();
         change(&mut simpler);
         if simpler != *scenario {

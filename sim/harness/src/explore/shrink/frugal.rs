@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::{
-    candidates::{Shrinkable, TunedPlan, independent_operations},
+    candidates::{Shrinkable, independent_operations},
     rounds::without_tail,
     shrinker::{Budget, ShrinkResult, Shrinker},
     suspects::{anchored_faults, evident_at_us},
@@ -11,7 +11,6 @@ use super::{
 use crate::{
     events::log::without_detail,
     explore::sweep::caught,
-    input::scenario::Setup,
     interface::system::PlanOf,
     run::{Verdict, property::HasProperties},
 };
@@ -32,7 +31,7 @@ where
 {
     let first = caught(|| without_detail(|| run(plan, true)));
     let mut shrinker =
-        Shrinker::<S, _, _, _>::new(plan, first.violation.clone()?, budget, &run, &progress);
+        Shrinker::<S, _, _>::new(plan, first.violation.clone()?, budget, &run, &progress);
     shrinker.max_runs = max_runs;
     shrinker.passed = Some(Mutex::default());
     shrinker.max_seeds = 1;
@@ -83,11 +82,11 @@ where
     Some(shrinker.best)
 }
 
-impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, R, P> Shrinker<'_, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     /// Cuts faults and then operations, down to single items, until nothing changes.
     fn cut_until_stable(&mut self) {

@@ -30,12 +30,11 @@ pub use self::{
     shrinker::{Budget, ShrinkResult},
 };
 use self::{
-    candidates::{TunedPlan, only_key, with_independent_operations},
+    candidates::{only_key, with_independent_operations},
     shrinker::Shrinker,
 };
 use super::sweep::caught;
 use crate::{
-    input::scenario::Setup,
     interface::system::{PlanOf, ScenarioOf},
     run::{Verdict, property::HasProperties},
 };
@@ -71,31 +70,15 @@ pub fn shrink_plan<S: HasProperties + Shrinkable>(
 where
     PlanOf<S>: Sync + Send,
 {
-    shrink_tuned(scenario, budget, |plan| S::is_fair(plan), S::simpler_clusters, run, progress)
-}
-
-/// Like [`shrink_plan`], for a cluster that has [further settings](crate::low_level::run::Run::tune) beside the
-/// system's setup. `is_fair` and `simpler_clusters` replace the methods of [`Shrinkable`].
-pub fn shrink_tuned<S: HasProperties + Shrinkable, C: Setup>(
-    scenario: &TunedPlan<S, C>,
-    budget: Budget,
-    is_fair: fn(&TunedPlan<S, C>) -> bool,
-    simpler_clusters: fn(&C, u32) -> Vec<C>,
-    run: impl Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    progress: impl Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
-) -> Option<ShrinkResult<TunedPlan<S, C>>>
-where
-    TunedPlan<S, C>: Sync + Send,
-{
     let first = caught(|| run(scenario, true));
     let mut shrinker =
-        Shrinker::<S, C, _, _>::new(scenario, first.violation?, budget, &run, &progress);
-    shrinker.is_fair = is_fair;
-    shrinker.simpler_clusters = simpler_clusters;
+        Shrinker::<S, _, _>::new(scenario, first.violation?, budget, &run, &progress);
+    shrinker.is_fair = |plan| S::is_fair(plan);
+    shrinker.simpler_clusters = S::simpler_clusters;
 
     // With a script or a schedule, the network's choices are explicit already.
     if scenario.script.is_empty() && scenario.network.schedule.is_none() {
-        shrinker.try_candidates(with_independent_operations::<S, C>(scenario, &first.history));
+        shrinker.try_candidates(with_independent_operations::<S>(scenario, &first.history));
 
         // Operations on other keys are usually irrelevant. The original scenario is the second choice, in case the
         // failure needs its clients as they are.

@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use super::{
-    candidates::{Shrinkable, TunedPlan, has_few_operations, renumbered, simpler},
+    candidates::{Shrinkable, has_few_operations, renumbered, simpler},
     shrinker::{ShrinkResult, Shrinker},
 };
 use crate::{
-    input::{network::Fate, plan::Plan, scenario::Setup},
+    input::{network::Fate, plan::Plan},
+    interface::system::PlanOf,
     run::{Verdict, property::HasProperties},
 };
 
@@ -17,11 +18,11 @@ struct ListAccess<C, A, W> {
     remove: fn(&mut Plan<C, A, W>, Range<usize>),
 }
 
-impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, R, P> Shrinker<'_, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     /// Shrinks to a fixed point. Coarse cuts of all lists come before fine cuts of any, because they need few runs and
     /// shorten all later ones.
@@ -121,7 +122,7 @@ where
 
     /// Removes unneeded chunks of a list by delta debugging: first all of it, then halves, and so on until there would
     /// be over `pieces` chunks.
-    fn remove_chunks(&mut self, list: &ListAccess<C, S::Action, S::Wish>, pieces: usize) {
+    fn remove_chunks(&mut self, list: &ListAccess<S::Setup, S::Action, S::Wish>, pieces: usize) {
         let mut size = (list.count)(&self.best.scenario);
         while size > 0 && size >= (list.count)(&self.best.scenario) / pieces && !self.is_exhausted()
         {
@@ -131,7 +132,11 @@ where
     }
 
     /// Tries once to remove each chunk of `size` items.
-    fn remove_chunks_of_size(&mut self, list: &ListAccess<C, S::Action, S::Wish>, size: usize) {
+    fn remove_chunks_of_size(
+        &mut self,
+        list: &ListAccess<S::Setup, S::Action, S::Wish>,
+        size: usize,
+    ) {
         // Start at the end, because later items depend on earlier ones. A removal also leaves the indices before it
         // valid.
         let mut end = (list.count)(&self.best.scenario);
@@ -202,9 +207,8 @@ where
         while !self.is_exhausted() {
             // A success changes the scenario, so the list is built again. It resumes at the simplification that
             // succeeded, which may apply once more, as halving does.
-            let simpler = simpler::<S, C>(&self.best.scenario, self.simpler_clusters)
-                .into_iter()
-                .skip(rejected);
+            let simpler =
+                simpler::<S>(&self.best.scenario, self.simpler_clusters).into_iter().skip(rejected);
             let Some(index) = self.try_candidates(simpler.collect()) else { return };
             rejected += index;
         }

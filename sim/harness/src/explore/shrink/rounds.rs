@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, ops::Range};
 
 use super::{
-    candidates::{Shrinkable, TunedPlan},
+    candidates::Shrinkable,
     shrinker::{ShrinkResult, Shrinker},
 };
 use crate::{
@@ -11,8 +11,8 @@ use crate::{
         fault::FaultKind,
         fault_table::FaultName,
         plan::{Plan, PlannedFault},
-        scenario::Setup,
     },
+    interface::system::PlanOf,
     run::{Verdict, property::HasProperties},
 };
 
@@ -90,11 +90,11 @@ pub(super) fn without_tail<C: Clone, A: Clone, W: Clone>(
     (!tail.is_empty()).then(|| without_period(plan, tail))
 }
 
-impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, R, P> Shrinker<'_, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     /// Removes halves, quarters and eighths of the run, which makes every later candidate cheaper.
     pub(super) fn cut_rounds(&mut self) {

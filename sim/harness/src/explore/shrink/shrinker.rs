@@ -9,11 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::candidates::{Shrinkable, TunedPlan};
+use super::candidates::Shrinkable;
 use crate::{
     check::violation::Violation,
     explore::sweep::caught,
-    input::{plan::Plan, scenario::Setup},
+    input::plan::Plan,
+    interface::system::PlanOf,
     run::{EXIT, Verdict, property::HasProperties},
     util::{interrupt, panics::panic_location},
     world::INVARIANT,
@@ -65,30 +66,30 @@ fn seeds_to_try<C, A, W>(scenario: &Plan<C, A, W>) -> u64 {
 }
 
 /// The best scenario so far, and the means to try others against it.
-pub(super) struct Shrinker<'a, S: HasProperties, C, R, P> {
+pub(super) struct Shrinker<'a, S: HasProperties, R, P> {
     /// Whether a candidate is within the fault budget. Any other is rejected without a run.
-    pub(super) is_fair: fn(&TunedPlan<S, C>) -> bool,
-    pub(super) simpler_clusters: fn(&C, u32) -> Vec<C>,
+    pub(super) is_fair: fn(&PlanOf<S>) -> bool,
+    pub(super) simpler_clusters: fn(&S::Setup, u32) -> Vec<S::Setup>,
     pub(super) run: &'a R,
     progress: &'a P,
-    pub(super) best: ShrinkResult<TunedPlan<S, C>>,
+    pub(super) best: ShrinkResult<PlanOf<S>>,
     deadline: Instant,
     pub(super) jobs: usize,
     /// The current limit on the number of seeds per candidate.
     pub(super) max_seeds: u64,
     pub(super) max_runs: usize,
     /// The candidates that have not shown the failure, if runs are too slow to repeat them.
-    pub(super) passed: Option<Mutex<VecDeque<TunedPlan<S, C>>>>,
+    pub(super) passed: Option<Mutex<VecDeque<PlanOf<S>>>>,
 }
 
-impl<'a, S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'a, S, C, R, P>
+impl<'a, S: HasProperties + Shrinkable, R, P> Shrinker<'a, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     pub(super) fn new(
-        scenario: &TunedPlan<S, C>,
+        scenario: &PlanOf<S>,
         violation: Violation,
         budget: Budget,
         run: &'a R,
@@ -117,10 +118,10 @@ where
 
     /// Runs candidates in parallel. The first one that still violates the property becomes the best scenario; returns
     /// its index.
-    pub(super) fn try_candidates(&mut self, scenarios: Vec<TunedPlan<S, C>>) -> Option<usize> {
+    pub(super) fn try_candidates(&mut self, scenarios: Vec<PlanOf<S>>) -> Option<usize> {
         let next = AtomicUsize::new(0);
         let runs = AtomicUsize::new(0);
-        let found = Mutex::new(None::<Found<TunedPlan<S, C>>>);
+        let found = Mutex::new(None::<Found<PlanOf<S>>>);
 
         // Workers take the candidates in order, and start none beyond one that has failed.
         let worker = || {
@@ -167,11 +168,7 @@ where
     }
 
     /// Returns the scenario and its violation if it still violates the property, possibly under another seed.
-    fn fails(
-        &self,
-        scenario: &TunedPlan<S, C>,
-        runs: &AtomicUsize,
-    ) -> Option<(TunedPlan<S, C>, Violation)> {
+    fn fails(&self, scenario: &PlanOf<S>, runs: &AtomicUsize) -> Option<(PlanOf<S>, Violation)> {
         // A violation beyond the fault budget is not a bug, so the shrinker must not turn the failure into one.
         if scenario.check().is_err() || !(self.is_fair)(scenario) {
             return None;
@@ -204,7 +201,7 @@ where
         })
     }
 
-    fn passed(&self) -> Option<MutexGuard<'_, VecDeque<TunedPlan<S, C>>>> {
+    fn passed(&self) -> Option<MutexGuard<'_, VecDeque<PlanOf<S>>>> {
         Some(self.passed.as_ref()?.lock().expect("lock is not poisoned"))
     }
 }

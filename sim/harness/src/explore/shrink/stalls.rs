@@ -1,13 +1,14 @@
 //! The replacement of a program's drawn stalls by entries of the plan, which shrink one by one.
 
 use super::{
-    candidates::{Shrinkable, TunedPlan},
+    candidates::Shrinkable,
     shrinker::{ShrinkResult, Shrinker},
 };
 use crate::{
     events::annotation::Annotation,
     explore::sweep::caught,
-    input::{fault::FaultKind, plan::PlannedFault, scenario::Setup},
+    input::{fault::FaultKind, plan::PlannedFault},
+    interface::system::PlanOf,
     run::{Verdict, property::HasProperties},
 };
 
@@ -35,11 +36,11 @@ fn entries<S: HasProperties>(fault: &PlannedFault, verdict: &Verdict<S>) -> Vec<
     entries
 }
 
-impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, R, P> Shrinker<'_, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     /// Lists the stalls of the best plan, and cuts them. That ties the plan to its seed and its requests, so it comes last.
     pub(super) fn cut_stalls(&mut self) {

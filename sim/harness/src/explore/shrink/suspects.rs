@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    candidates::{Shrinkable, TunedPlan},
+    candidates::Shrinkable,
     rounds::effect_type,
     shrinker::{ShrinkResult, Shrinker},
 };
@@ -13,9 +13,9 @@ use crate::{
         fault::FaultKind,
         fault_table::FaultName,
         plan::{CodeSite, PlannedFault, SiteEffect},
-        scenario::{Action as _, Setup},
+        scenario::Action as _,
     },
-    interface::system::RecordedOperationOf,
+    interface::system::{PlanOf, RecordedOperationOf},
     record::history::{AUDITOR, Outcome},
     run::{Verdict, property::HasProperties},
 };
@@ -97,11 +97,11 @@ fn occasion_us<S: HasProperties>(hit_us: u64, verdict: &Verdict<S>) -> u64 {
     in_flight.map_or(hit_us, |operation| operation.invoked_us).min(hit_us.saturating_sub(LEAD_US))
 }
 
-impl<S: HasProperties + Shrinkable, C: Setup, R, P> Shrinker<'_, S, C, R, P>
+impl<S: HasProperties + Shrinkable, R, P> Shrinker<'_, S, R, P>
 where
-    TunedPlan<S, C>: Sync + Send,
-    R: Fn(&TunedPlan<S, C>, bool) -> Verdict<S> + Sync,
-    P: Fn(&ShrinkResult<TunedPlan<S, C>>) + Sync,
+    PlanOf<S>: Sync + Send,
+    R: Fn(&PlanOf<S>, bool) -> Verdict<S> + Sync,
+    P: Fn(&ShrinkResult<PlanOf<S>>) + Sync,
 {
     /// Keeps only the operations that the first run points to. Each has its index in that run's history as its client.
     pub(super) fn keep_suspect_operations(&mut self, first: &Verdict<S>) {
