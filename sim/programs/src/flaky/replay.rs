@@ -26,8 +26,6 @@ use crate::{
     text::{excerpt, file_name, shell_word},
 };
 
-/// A search gets the runs in which the saved rate would give this many failures. An unfixed test passes them once in 3,000 times.
-const EXPECTED_FAILURES: u64 = 8;
 /// An edit can make a failure much rarer than it was.
 const MIN_SEEDS: u64 = 100;
 
@@ -169,9 +167,7 @@ fn failure_in(
 fn search_options(saved: &Saved, test: Option<String>, given: &Options) -> Options {
     let mut options = Options { test, causes: saved.causes_to_search(), ..given.clone() };
     if given.time.is_none() && given.seeds.is_none() {
-        let Rate { failures, runs } = saved.rate;
-        let seeds = runs.saturating_mul(EXPECTED_FAILURES) / failures.max(1);
-        options.seeds = Some(seeds.max(MIN_SEEDS));
+        options.seeds = Some(saved.rate.runs_to_repeat().max(MIN_SEEDS));
         options.time = Some(DEFAULT_TIME);
     }
     options

@@ -109,6 +109,13 @@ pub struct Rate {
 impl Rate {
     /// With this many expected failures, a test that is still flaky passes every run in one search of 20.
     const MIN_EXPECTED_FAILURES: u64 = 3;
+    /// With this many, it does so once in 3,000 searches.
+    const EXPECTED_FAILURES: u64 = 8;
+
+    /// Returns the number of runs in which a test with this rate is all but sure to fail.
+    pub(super) fn runs_to_repeat(self) -> u64 {
+        self.runs.saturating_mul(Self::EXPECTED_FAILURES) / self.failures.max(1)
+    }
 
     /// Returns the number of runs that a test with this rate would hardly pass.
     pub(super) fn passes_to_refute(self) -> u64 {

@@ -209,7 +209,10 @@ impl Search<'_> {
             };
 
             match self.members.iter().position(has_test) {
-                Some(_) if !self.options.wants(saved.cause) => {}
+                Some(_) if !self.options.wants(saved.cause) => {
+                    let gap = format!("{}, whose cause --causes leaves out", file_name(path));
+                    lock(&self.tally).note_gap(gap);
+                }
                 Some(index) => own.push((index, saved)),
                 None if self.options.test.is_none() && has_same_command => {
                     let gap =
@@ -271,7 +274,10 @@ impl Search<'_> {
         let time = self.options.time_limit().unwrap_or(DEFAULT_TIME);
         let deadline = deadline_after(time.min(self.options.experiment_time()) / 2);
 
-        for (position, fix) in fixes.iter().enumerate() {
+        // Each gets the runs for a verdict before any gets more.
+        let required = fixes.iter().map(|fix| (fix, fix.min_passes));
+        let goals = required.chain(fixes.iter().map(|fix| (fix, fix.wanted_passes)));
+        for (position, (fix, goal)) in goals.enumerate() {
             let test = fix.saved.test.as_str();
             let passes = || lock(&self.tally).test(fix.member, test).map_or(0, |test| test.passes);
             let is_open = || {
@@ -282,10 +288,10 @@ impl Search<'_> {
 
             // Some runs may lack the test's result, as when another test crashes first.
             let mut before = 0;
-            while (before + 1..fix.min_passes).contains(&passes()) && is_open() {
+            while (before + 1..goal).contains(&passes()) && is_open() {
                 before = passes();
                 let options = Options {
-                    seeds: Some(fix.min_passes - before),
+                    seeds: Some(goal - before),
                     seed: derive(seed, &format!("fix {position} {} {before}", shard.index)),
                     shard: Shard { index: 0, count: 1 },
                     causes: fix.saved.causes_to_search(),

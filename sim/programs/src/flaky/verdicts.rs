@@ -179,10 +179,11 @@ impl Judge<'_> {
     ) -> bool {
         let name = self.members[test.member].subject.full_name(test.name);
 
-        // The user's own command fails as the first run does, so no choice of causes excuses that.
-        let is_undisturbed = sighting.example.purpose == Purpose::Survey;
+        // The user's own command fails as the first run does, and a saved failure is a regression test. No limit of the search
+        // excuses either.
+        let is_required = matches!(sighting.example.purpose, Purpose::Survey | Purpose::Saved);
         match diagnosis {
-            Diagnosis::Found(finding, plan) if is_undisturbed || self.is_wanted(&finding) => {
+            Diagnosis::Found(finding, plan) if is_required || self.is_wanted(&finding) => {
                 examination.add(*finding, sighting.failure.identity(), *plan);
                 return true;
             }

@@ -192,7 +192,10 @@ pub(super) fn obstacles(review: &Review) -> Vec<String> {
         )
     }));
     reasons.extend(total(Status::Limited).map(|total| {
-        format!("the simulation has limited {}; --add-known excuses that", count(total, "test"))
+        format!(
+            "a limit has kept {} from a verdict; lift it, or excuse that with --add-known",
+            count(total, "test")
+        )
     }));
     reasons.extend(review.report.obstacles.iter().take(MAX_OBSTACLES).map(|text| name(text)));
 

@@ -252,16 +252,27 @@ fn search_gives_a_saved_failure_the_runs_that_show_a_fix() {
     let file = saved_file(&report);
     let text = directory.read(file);
     let runs = format!("runs = {}", report["tests"][0]["rate"]["runs"]);
-    let short_search = || directory.run("flaky --json --seeds 1 --time 4s -- sh test.sh");
+    let short_search =
+        |flags| directory.run(&format!("flaky --json --seeds 1 {flags}-- sh test.sh"));
 
     directory.write("test.sh", "true");
     directory.write(file, text.replace(&runs, "runs = 40"));
-    let test = &short_search().exits_with(0).json()["tests"][0];
+    let test = &short_search("").exits_with(0).json()["tests"][0];
     let failures = test["saved_rate"]["failures"].as_u64().unwrap();
-    assert!(test["rate"]["runs"].as_u64().unwrap() * failures >= 3 * 40, "{test:#}");
+    assert!(test["rate"]["runs"].as_u64().unwrap() * failures > 7 * 40, "{test:#}");
 
     directory.write(file, text.replace(&runs, "runs = 1000000000"));
-    assert_eq!(findings(&short_search().exits_with(2).json()), ["sh test.sh: limited"]);
+    assert_eq!(findings(&short_search("--time 2s ").exits_with(2).json()), ["sh test.sh: limited"]);
+}
+
+#[test]
+fn saved_failure_counts_beyond_the_maximum_delay_and_is_named_beside_other_causes() {
+    let class = " def test_a(self): self.assertTrue(is_done_in_time())";
+    let Some(directory) = python(WORKER, class) else { return };
+    search(&directory, "--seeds 2 --causes wait").exits_with(1);
+
+    search(&directory, "--seeds 1 --causes wait --max-delay 1ms").exits_with(1);
+    search(&directory, "--seeds 1 --causes random").assert_passes_with("--causes leaves out");
 }
 
 #[test]
