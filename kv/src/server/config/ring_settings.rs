@@ -61,8 +61,9 @@ fn flag_mismatch(
 ) -> Option<String> {
     let expected = expected.filter(|expected| !allowed.contains(expected))?;
     let (lowest, actual) = allowed.into_inner();
-    let has = if lowest == actual { "was formed with" } else { "has" };
+    let is_first = expected < lowest || lowest == actual;
+    let (has, value) = if is_first { ("was formed with", lowest) } else { ("has", actual) };
     Some(format!(
-        "{flag} is {expected}, but the cluster {has} {actual}; use that value, or omit the option"
+        "{flag} is {expected}, but the cluster {has} {value}; use that value, or omit the option"
     ))
 }

@@ -37,11 +37,12 @@ const MAGIC: [u8; 4] = *b"ORRP";
 
 /// The refusal that a peer without any proof gets.
 const PROOF_REQUIRED: &str = "it admits only peers that prove its secret or have a certificate; give this node the same \
-                              --password-file or --peer-secret-file, or use TLS";
+                              --password-file or --peer-secret-file, or use TLS. 0.3.0 proves none, and needs \
+                              --trusted-network on the newer nodes; an older release must go through 0.3.0";
 const DIFFERENT_SECRETS: &str =
     "the peer has another secret; give all nodes the same --password-file or --peer-secret-file";
 const NO_SECRET: &str = "the peer proves no secret; give all nodes the same --password-file or --peer-secret-file, or add \
-                         --trusted-network while some lack it or run 0.3.0";
+                         --trusted-network while some lack it or run 0.3.0; an older release must go through 0.3.0";
 
 /// What a node proves to its peers, and requires of them.
 #[derive(Clone)]

@@ -85,4 +85,5 @@ fn cluster_with_a_password_upgrades_in_two_rolls_and_is_then_closed() {
     let mut stranger = Process::start_program("stranger", &old, &cluster.joiner_args(3, 0));
     assert_eq!(stranger.wait().code(), Some(1));
     stranger.logs("admits only peers that prove its secret");
+    stranger.logs("an older release must go through 0.3.0");
 }
