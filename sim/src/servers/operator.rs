@@ -4,6 +4,7 @@
 //! progress.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -47,6 +48,8 @@ pub struct Operator {
     client_timeout: Duration,
     replication: usize,
     leavers: Mutex<Vec<Leaver>>,
+    /// The members whose leave a node has accepted, or may have. The refusal of a repeated request does not undo that.
+    begun_leaves: Mutex<BTreeSet<u32>>,
     /// The node number of the next joiner.
     next_joiner: Mutex<u32>,
     /// Whether a cancellation is pending.
@@ -67,6 +70,7 @@ impl Operator {
             client_timeout,
             replication: setup.replication,
             leavers: Mutex::default(),
+            begun_leaves: Mutex::default(),
             next_joiner: Mutex::new(setup.nodes + 1),
             cancels: AtomicBool::new(false),
         }
@@ -208,7 +212,14 @@ impl Operator {
         let id = NodeId(member).to_string();
         let parts: &[&str] =
             if is_gone { &["RING", "EVICT", &id, "FORCE"] } else { &["RING", "LEAVE", &id] };
-        let Some(answer) = self.request(node, parts).await else { return false };
+        let Some(mut connection) = self.connect(node).await else { return false };
+        let answer = connection.request(parts).await;
+
+        let mut begun_leaves = self.begun_leaves.lock().expect("the lock is not poisoned");
+        if !is_gone && !matches!(answer, Some(Reply::Error(_))) {
+            begun_leaves.insert(member);
+        }
+        let Some(answer) = answer else { return false };
         self.recorder.log(format!("n{node} replies {answer:?} to {}", parts.join(" ")));
 
         // These refusals are final. After any other error, the operator tries again.
@@ -217,7 +228,7 @@ impl Operator {
         {
             self.recorder.sometimes(Sometimes::Refused);
             self.with(|leavers| leavers.retain(|leaver| leaver.member != member));
-            self.cluster.may_leave(member, false);
+            self.cluster.may_leave(member, begun_leaves.contains(&member));
         }
 
         let is_accepted = !matches!(answer, Reply::Error(_));
@@ -237,9 +248,12 @@ impl Operator {
         errors.any(|error| reply.ends_with(&error.to_string()))
     }
 
+    async fn connect(&self, node: u32) -> Option<Connection> {
+        Connection::open(self.cluster.server(node)?, &self.recorder, self.client_timeout).await
+    }
+
     async fn request(&self, node: u32, parts: &[&str]) -> Option<Reply> {
-        let server = self.cluster.server(node)?;
-        Connection::open(server, &self.recorder, self.client_timeout).await?.request(parts).await
+        self.connect(node).await?.request(parts).await
     }
 
     /// Checks that the ring changes are complete on every node.
