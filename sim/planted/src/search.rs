@@ -71,7 +71,12 @@ impl Search<'_> {
             return Ok(found);
         }
 
-        witness.confirm(programs, bug).with_context(|| format!("after {}", found.effort))?;
+        // A witness that fails without its bug may show a real one, so its file stays.
+        if let Err(error) = witness.confirm(programs, bug) {
+            let _ = scratch.keep();
+            return Err(error.context(format!("{}, after {}", file.display(), found.effort)));
+        }
+
         let stored = Witness::of(bug, engine, witnesses);
         if let (Err(_), Some(path)) = (stored.confirm(programs, bug), stored.file()) {
             // The comments name the commit, which would make equal witnesses differ.

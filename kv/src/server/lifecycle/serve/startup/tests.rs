@@ -215,9 +215,13 @@ async fn limits_from_the_first_to_the_raised_ones_are_accepted() {
         founder.options.expected.max_value = Some(value);
         assert_eq!(founder.refusal().await, None, "{value}");
     }
-    for value in [first.value - 1, raised.value + 1] {
+    for (value, advice) in [
+        (first.value - 1, format!("was formed with {};", first.value)),
+        (raised.value + 1, format!("has {};", raised.value)),
+    ] {
         founder.options.expected.max_value = Some(value);
-        assert!(founder.refusal().await.is_some(), "{value}");
+        let refusal = founder.refusal().await.unwrap();
+        assert!(refusal.contains(&advice), "{refusal}");
     }
 }
 
