@@ -98,7 +98,8 @@ fn kinds(plan: &Plan) -> BTreeSet<String> {
 #[test]
 #[cfg_attr(not(madsim), ignore = "full servers need madsim")]
 fn cluster_corpus_has_every_kind_of_the_simulation() {
-    let mut missing = BTreeSet::from_iter(FaultName::BASIC.iter().map(|name| format!("{name:?}")));
+    let mut missing: BTreeSet<_> =
+        FaultName::BASIC.iter().map(|name| format!("{name:?}")).collect();
     missing.extend(ChangeName::VARIANTS.iter().map(|name| format!("{name:?}")));
     missing.extend([Drill::VARIANTS, Storage::VARIANTS].concat().into_iter().map(String::from));
     for seed in 0..200 {

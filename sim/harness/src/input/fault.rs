@@ -81,7 +81,7 @@ pub enum FaultKind {
     TornLog(u32),
     /// A crash of the node ends only its process. The kernel closes its streams, refuses new ones, and keeps its page cache.
     ProcessCrash(u32),
-    /// What the node writes to streams is cut into pieces at any byte, so that writes and the peer's reads are short.
+    /// The node's writes to streams are split at any byte, so that writes and the peer's reads are short.
     Fragmentation(u32),
     /// The node's tasks yield at any await and may be delayed there, as the seed chooses.
     TaskReordering(u32),

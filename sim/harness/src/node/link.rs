@@ -145,6 +145,14 @@ pub(crate) enum Command {
     Acknowledge(Slot<()>),
 }
 
+/// What a node leaves unchecked if the run ends after its latest step.
+pub struct FinalGap {
+    /// Its description.
+    pub text: String,
+    /// Whether the node may hold back a failure, so that the sweep has no verdict.
+    pub may_hide_failure: bool,
+}
+
 /// The state that the processes of a run share with it.
 #[derive(Default)]
 pub(crate) struct RunLink {
@@ -158,9 +166,7 @@ pub(crate) struct RunLink {
     /// The last words of the programs that exit whenever they restart.
     pub(crate) failed_restarts: RefCell<BTreeMap<NodeId, String>>,
     /// What each node leaves unchecked if the run ends now.
-    pub(crate) final_gaps: RefCell<BTreeMap<NodeId, String>>,
-    /// Why each node may hold back a failure if the run ends now.
-    pub(crate) final_doubts: RefCell<BTreeMap<NodeId, String>>,
+    pub(crate) final_gaps: RefCell<BTreeMap<NodeId, FinalGap>>,
     /// The first limit of the simulation that has made a call of a program fail.
     pub(crate) reached_limit: RefCell<Option<String>>,
     /// Whether the run waits for its nodes to become ready.

@@ -44,7 +44,7 @@ use crate::{
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{interrupt, names::with_node_names, panics::quiet_this_thread},
     verdict::{
-        escapes::{NOT_CHECKED, count_final_gaps},
+        escapes::{NOT_CHECKED, count_final_gap},
         explanations,
         failure::{Failure, Output, invalid},
         futility, omissions, outcomes, role_faults,
@@ -470,12 +470,13 @@ fn run_limited(
     let end_us = run.world_mut().at();
     let sites = std::mem::take(&mut run.world_mut().sites);
     let final_gaps = run.operator_mut().shared.link.final_gaps.take();
-    let final_doubts = run.operator_mut().shared.link.final_doubts.take();
     let fault_log = run.world_mut().fault_log.take();
     omitted.append(&mut run.world_mut().omissions);
     let mut verdict = run.close();
     role_faults::count(fault_log, plan, &mut verdict.tally);
-    count_final_gaps(final_gaps, final_doubts, &mut verdict.tally);
+    for gap in final_gaps.values() {
+        count_final_gap(gap, &mut verdict.tally);
+    }
     if !sites.passed.is_empty() {
         let topology = plan.cluster.layout().topology;
         RoleSite::count(&sites.passed, &topology, &mut verdict.tally);

@@ -159,7 +159,8 @@ impl Simulation {
         }
 
         if let Some(name) = &self.unknown_optional_fault {
-            let optional = Vec::from_iter(FaultName::optional().map(FaultName::name)).join(", ");
+            let optional =
+                FaultName::optional().map(FaultName::name).collect::<Vec<_>>().join(", ");
             return Err(invalid(format!(
                 "{} names {name:?}, but the faults that are off by default are: {optional}",
                 self.checks.option("with_fault", "`faults.with`")

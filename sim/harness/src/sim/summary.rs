@@ -222,15 +222,12 @@ impl Simulation {
         let further_runs = tally.count(Topic::Event, AIMED_RUN)
             + tally.count(Topic::Event, AGED_RUN)
             + tally.count(Topic::Event, FURTHER_SINGLE_FAULT_RUN);
-        let runs = swept.seeds.max(1) + further_runs;
-        if outcomes::known_failures(tally) >= runs {
+        if outcomes::known_failures(tally) >= swept.seeds.max(1) + further_runs {
             return Err(invalid(
                 "there is no verdict, because a known failure has ended every run",
             ));
         }
-
-        // A few runs may end in the middle of a healthy program's write.
-        if let Some((doubt, _)) = escapes::final_doubts(tally).find(|(_, count)| 2 * count > runs) {
+        if let Some(doubt) = escapes::final_doubt(tally) {
             return Err(invalid(format!("there is no verdict, because of {doubt}")));
         }
         self.check_program_coverage(swept)?;

@@ -1,10 +1,10 @@
 //! A node's uses of the real machine: the failure of a run with hooks, and the lines under `not checked`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::{
     check::violation::Violation,
-    node::NodeId,
+    node::link::FinalGap,
     record::tally::Tally,
     util::{ambient::Escape, thread_io::ThreadIo},
 };
@@ -15,7 +15,7 @@ pub(crate) const ESCAPE: &str = "escape";
 pub(crate) const NOT_CHECKED: &str = "not checked: ";
 /// The prefix under which it also counts those that a node had when its run ended.
 const FINAL_GAP: &str = "left at the end of a run: ";
-/// The prefix under which it counts the runs that have ended with one that may hide a failure.
+/// The prefix under which it also counts those that may hide a failure.
 const FINAL_DOUBT: &str = "in doubt at the end of a run: ";
 /// The names under which a tally counts the threads whose calls were counted, and those that have read and written.
 const MEASURED: &str = "real I/O: measured";
@@ -69,25 +69,17 @@ pub(crate) fn is_counter(name: &str) -> bool {
         || [NOT_CHECKED, FINAL_GAP, FINAL_DOUBT].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Counts what the nodes have left unchecked at the end of a run.
-pub(crate) fn count_final_gaps(
-    gaps: BTreeMap<NodeId, String>,
-    doubts: BTreeMap<NodeId, String>,
-    tally: &mut Tally,
-) {
-    for gap in gaps.values().chain(doubts.values()) {
-        for prefix in [NOT_CHECKED, FINAL_GAP] {
-            tally.add_checks(format!("{prefix}{gap}"), 1);
-        }
-    }
-    for doubt in doubts.into_values().collect::<BTreeSet<_>>() {
-        tally.add_checks(format!("{FINAL_DOUBT}{doubt}"), 1);
+/// Counts what a node has left unchecked at the end of a run.
+pub(crate) fn count_final_gap(gap: &FinalGap, tally: &mut Tally) {
+    let doubt = gap.may_hide_failure.then_some(FINAL_DOUBT);
+    for prefix in [NOT_CHECKED, FINAL_GAP].into_iter().chain(doubt) {
+        tally.add_checks(format!("{prefix}{}", gap.text), 1);
     }
 }
 
-/// Iterates over the gaps that may hide a failure, each with the number of runs that have ended with it.
-pub(crate) fn final_doubts(tally: &Tally) -> impl Iterator<Item = (&str, u64)> {
-    tally.checks().filter_map(|(name, runs)| Some((name.strip_prefix(FINAL_DOUBT)?, runs)))
+/// Returns a gap that may have hidden a failure in some run.
+pub(crate) fn final_doubt(tally: &Tally) -> Option<&str> {
+    tally.checks().find_map(|(name, _)| name.strip_prefix(FINAL_DOUBT))
 }
 
 pub(crate) fn final_gaps(tally: &Tally) -> BTreeSet<&str> {

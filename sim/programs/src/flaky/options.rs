@@ -53,6 +53,13 @@ pub(crate) struct Shard {
     pub(crate) count: u64,
 }
 
+impl Shard {
+    /// Returns its part of some runs that every shard makes for itself.
+    pub(super) fn share_of(self, runs: u64) -> u64 {
+        runs.div_ceil(self.count)
+    }
+}
+
 impl Options {
     pub(crate) fn new(target: Target) -> Self {
         Self {

@@ -93,10 +93,11 @@ pub(crate) fn replay(
     remarks("the saved run passes, but any edit can change a run, so its test is searched again");
     let options = search_options(&saved, is_single.then(|| name.clone()), options);
     let options = Options { target, ..options };
+    let saved_rate = saved.rate;
     let mut inputs = Inputs::read(&options)?;
-    inputs.checks_fixes = false;
+    inputs.saved = vec![(path.into(), saved)];
     let report = search_prepared(&options, &inputs, &options.target, prepared, meter)?;
-    let result = result_of_search(report, &name, saved.rate);
+    let result = result_of_search(report, &name, saved_rate);
     Ok(Replay { name, result, recorded: None, _suites: Vec::new() })
 }
 

@@ -61,29 +61,6 @@ fn digest(identity: &str) -> String {
     format!("{:08x}", derive(0, identity) as u32)
 }
 
-/// The passes that a search owes to a test with a saved failure.
-pub(super) struct Fix<'a> {
-    /// The position of its program.
-    pub(super) member: usize,
-    pub(super) saved: &'a Saved,
-    /// Those without which it has no verdict, and those that it gets if the time allows.
-    pub(super) min_passes: u64,
-    pub(super) wanted_passes: u64,
-}
-
-impl<'a> Fix<'a> {
-    /// Each of the `shards` owes an equal share.
-    pub(super) fn new(member: usize, saved: &'a Saved, shards: u64) -> Self {
-        let min_passes = saved.rate.passes_to_refute().div_ceil(shards);
-        let wanted_passes = saved.rate.runs_to_repeat().div_ceil(shards);
-        Self { member, saved, min_passes, wanted_passes }
-    }
-
-    pub(super) fn is_of(&self, member: usize, test: &str) -> bool {
-        self.member == member && self.saved.test == test
-    }
-}
-
 impl Saved {
     /// Returns the causes under which its failure may occur again.
     pub(super) fn causes_to_search(&self) -> BTreeSet<Cause> {

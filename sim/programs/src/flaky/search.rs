@@ -14,16 +14,16 @@ use harness::{Date, interrupt};
 use super::{
     lanes::{self, Lane, Source},
     members::{self, Member},
-    options::{DEFAULT_TIME, Meter, Options, Phase, Shard},
+    options::{Meter, Options, Phase, Shard},
     origin::Origin,
     plan::{Plan, derive},
     preparation::{self, Prepared},
     queue::Queue,
     record::{Record, WHOLE},
-    report::Report,
-    saved::{Fix, Saved},
+    report::{Rate, Report},
+    saved::Saved,
     series::Series,
-    tally::{Purpose, Tally, TestTally},
+    tally::{Purpose, Tally},
     values::Values,
     verdicts::Judge,
     watcher::Watcher,
@@ -44,6 +44,8 @@ const MIN_RUNS_OF_BROKEN: u64 = 8;
 /// In a family, one run in this many has its runner's teardown, which can cost more than a test. A family gets about as many times
 /// more runs than cold starts would give it, so teardowns are hardly rarer than with those.
 const TEARDOWN_INTERVAL: u64 = 8;
+/// The runs that a test gets to show a fix, at most. A search without a time limit must end, whatever rate a file claims.
+const MAX_FIX_RUNS: u64 = 10_000;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -52,9 +54,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The inputs of a search that can be invalid. They are read before the build, so that a mistake need not wait for that.
 pub(super) struct Inputs {
     date: Option<Date>,
-    saved: Vec<(PathBuf, Saved)>,
-    /// Whether each test with a saved failure must have the runs that show a fix. A replay sets its own budget for that.
-    pub(super) checks_fixes: bool,
+    pub(super) saved: Vec<(PathBuf, Saved)>,
 }
 
 impl Inputs {
@@ -71,8 +71,7 @@ impl Inputs {
         let values = Values::of(&options.target);
         let restore =
             |(path, saved): (_, Saved)| (path, saved.with_texts(|text| values.restore(text)));
-        let saved = saved.into_iter().flatten().map(restore).collect();
-        Ok(Self { date, saved, checks_fixes: true })
+        Ok(Self { date, saved: saved.into_iter().flatten().map(restore).collect() })
     }
 }
 
@@ -124,11 +123,7 @@ pub(super) fn search_prepared(
     search.disturb(started);
     search.disturb_dependent_tests();
     search.retry_failing();
-
-    let checked = saved.iter().filter(|_| inputs.checks_fixes);
-    let fixes: Vec<_> =
-        checked.map(|(member, saved)| Fix::new(*member, saved, options.shard.count)).collect();
-    search.check_fixes(&fixes);
+    search.check_fixes(&saved);
 
     let has_prefix_cache = search.has_prefix_cache.into_inner();
     let mut tally = search.tally.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -153,18 +148,8 @@ pub(super) fn search_prepared(
         progress.suspects = tally.suspects();
     });
     let tally = &tally;
-    Judge {
-        options,
-        target,
-        date,
-        meter,
-        members,
-        tally,
-        saved: &saved,
-        fixes: &fixes,
-        has_prefix_cache,
-    }
-    .complete(&mut report);
+    Judge { options, target, date, meter, members, tally, saved: &saved, has_prefix_cache }
+        .complete(&mut report);
     report.is_interrupted = interrupt::received().is_some();
     Ok(report)
 }
@@ -244,11 +229,16 @@ impl Search<'_> {
         self.run_lanes(&lanes, self.options, deadline, Purpose::Search);
     }
 
+    /// Returns the end of a phase that follows the search. With only a number of seeds, it never comes.
+    fn deadline_of_further_runs(&self) -> Instant {
+        let time = self.options.time_limit().unwrap_or(Duration::MAX);
+        deadline_after(time.min(self.options.experiment_time()) / 2)
+    }
+
     /// Searches the tests that need an earlier one behind all earlier ones. Their runs with stalls have failed for the lack of it.
     fn disturb_dependent_tests(&self) {
         let options = self.options;
-        let time = options.time_limit().unwrap_or(Duration::MAX).min(options.experiment_time());
-        let deadline = deadline_after(time / 2);
+        let deadline = self.deadline_of_further_runs();
 
         let dependent = parallel::map(&self.positions(), options.jobs, |index| {
             let member = &self.members[*index];
@@ -269,37 +259,47 @@ impl Search<'_> {
     }
 
     /// Gives further runs to the tests that have passed their saved failures. An edit can move a stall, so such a pass shows nothing.
-    fn check_fixes(&self, fixes: &[Fix<'_>]) {
-        let Options { seed, shard, .. } = *self.options;
-        let time = self.options.time_limit().unwrap_or(DEFAULT_TIME);
-        let deadline = deadline_after(time.min(self.options.experiment_time()) / 2);
+    fn check_fixes(&self, saved: &[(usize, &Saved)]) {
+        let deadline = self.deadline_of_further_runs();
+        let feasible =
+            saved.iter().filter(|(_, saved)| saved.rate.passes_to_refute() <= MAX_FIX_RUNS);
 
         // Each gets the runs for a verdict before any gets more.
-        let required = fixes.iter().map(|fix| (fix, fix.min_passes));
-        let goals = required.chain(fixes.iter().map(|fix| (fix, fix.wanted_passes)));
-        for (position, (fix, goal)) in goals.enumerate() {
-            let test = fix.saved.test.as_str();
-            let passes = || lock(&self.tally).test(fix.member, test).map_or(0, |test| test.passes);
-            let is_open = || {
-                let tally = lock(&self.tally);
-                let has_failed = tally.test(fix.member, test).is_some_and(TestTally::is_suspect);
-                !has_failed && Instant::now() < deadline
-            };
-
-            // Some runs may lack the test's result, as when another test crashes first.
-            let mut before = 0;
-            while (before + 1..goal).contains(&passes()) && is_open() {
-                before = passes();
-                let options = Options {
-                    seeds: Some(goal - before),
-                    seed: derive(seed, &format!("fix {position} {} {before}", shard.index)),
-                    shard: Shard { index: 0, count: 1 },
-                    causes: fix.saved.causes_to_search(),
-                    ..self.options.clone()
-                };
-                let lanes = lanes::with_test(&self.sources(&options), fix.member, test);
-                self.run_lanes(&lanes, &options, Some(deadline), Purpose::Fix);
+        for runs_for in [Rate::passes_to_refute, Rate::runs_to_repeat] {
+            for (member, saved) in feasible.clone() {
+                let goal = self.options.shard.share_of(runs_for(saved.rate).min(MAX_FIX_RUNS));
+                self.search_saved_test(*member, saved, goal, deadline);
             }
+        }
+    }
+
+    /// Searches a test for the cause of its saved failure, until it has failed or has `goal` passes.
+    fn search_saved_test(&self, member: usize, saved: &Saved, goal: u64, deadline: Instant) {
+        let passes_without_failure = || {
+            let tally = lock(&self.tally);
+            tally
+                .test(member, &saved.test)
+                .filter(|test| !test.is_suspect())
+                .map(|test| test.passes)
+        };
+
+        // A run may lack the test's result, as when another test crashes first. So rounds follow for as long as they add passes.
+        let mut previous = 0;
+        while let Some(passes) = passes_without_failure()
+            && previous < passes
+            && passes < goal
+        {
+            previous = passes;
+            let stream = format!("fix {} {} {passes}", saved.test, self.options.shard.index);
+            let options = Options {
+                seeds: Some(goal - passes),
+                seed: derive(self.options.seed, &stream),
+                shard: Shard { index: 0, count: 1 },
+                causes: saved.causes_to_search(),
+                ..self.options.clone()
+            };
+            let lanes = lanes::with_test(&self.sources(&options), member, &saved.test);
+            self.run_lanes(&lanes, &options, Some(deadline), Purpose::Fix);
         }
     }
 

@@ -413,3 +413,23 @@ impl Tally {
         programs.flat_map(|(program, member)| program.settle(member)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use harness::Date;
+
+    use super::*;
+
+    /// The experiments may dismiss a failure, and the test must not pass on the strength of that run.
+    #[test]
+    fn tally_counts_only_a_pass_as_a_disturbed_run() {
+        let plan = Arc::new(Plan::baseline(Date::tomorrow()));
+        let example = Example { purpose: Purpose::Search(1), plan };
+        let mut tally = TestTally::default();
+
+        tally.add(&Outcome::Failed(Failure::new("traced", None, false)), Class::Drawn, &example);
+        assert!(!tally.is_disturbed);
+        tally.add(&Outcome::Passed, Class::Drawn, &example);
+        assert!(tally.is_disturbed);
+    }
+}

@@ -16,7 +16,7 @@ use super::{
     plan::Plan,
     record::{Failure, WHOLE},
     report::{Cause, Finding, Rate, Report, TestReport, Verdict},
-    saved::{Description, Fix, Saved},
+    saved::{Description, Saved},
     tally::{Class, Purpose, Sighting, Tally, TestTally},
     values::Values,
     watcher::Watcher,
@@ -42,7 +42,6 @@ pub(super) struct Judge<'a> {
     pub(super) tally: &'a Tally,
     /// The saved failures of these tests, each with the position of its program.
     pub(super) saved: &'a [(usize, &'a Saved)],
-    pub(super) fixes: &'a [Fix<'a>],
     pub(super) has_prefix_cache: bool,
 }
 
@@ -214,13 +213,11 @@ impl Judge<'_> {
         examination: Option<Examination>,
         whole: &mut Report,
     ) -> TestReport {
-        let is_own =
-            |(member, saved): &&(usize, &Saved)| *member == test.member && saved.test == test.name;
         let mut report = TestReport {
             name: self.members[test.member].subject.full_name(test.name),
             verdict: Verdict::NotRun,
             rate: Rate::default(),
-            saved_rate: self.saved.iter().find(is_own).map(|(_, saved)| saved.rate),
+            saved_rate: self.saved_rates(test).next(),
             is_focused: test.is_focused,
             findings: Vec::new(),
             refused: Vec::new(),
@@ -276,26 +273,30 @@ impl Judge<'_> {
         let finding = |summary: &str, failure: &Failure| {
             Some(Finding::of_failure(Cause::Unknown, summary, failure))
         };
-        let remedy = |text| Failure::new(text, None, false);
+        let untraceable = examination.and_then(|examination| examination.untraceable.as_ref());
+        let lacks_runs =
+            |rate: Rate| tally.passes < self.options.shard.share_of(rate.passes_to_refute());
 
         if let Some(limit) = &tally.limit {
-            return finding("meets a limit of the simulation", limit);
-        }
-        if let Some(failure) = examination.and_then(|examination| examination.untraceable.as_ref())
-        {
-            return finding(&format!("{UNTRACEABLE}; search it with --no-breakpoints"), failure);
-        }
-        if tally.passes == 0 {
+            finding("meets a limit of the simulation", limit)
+        } else if let Some(failure) = untraceable {
+            finding(&format!("{UNTRACEABLE}; search it with --no-breakpoints"), failure)
+        } else if tally.passes == 0 && tally.is_skipped && !tally.refused.is_empty() {
             // With its server, which the host may have, it would run.
-            let lacks_server = tally.is_skipped && !tally.refused.is_empty();
-            return finding("skipped after a refused connection", &remedy(""))
-                .filter(|_| lacks_server);
+            finding("skipped after a refused connection", &Failure::new("", None, false))
+        } else if tally.passes > 0 && self.saved_rates(test).any(lacks_runs) {
+            let advice = "raise --time or --seeds, or delete its file";
+            finding(UNPROVEN_FIX, &Failure::new(advice, None, false))
+        } else {
+            None
         }
+    }
 
-        let mut own = self.fixes.iter().filter(|fix| fix.is_of(test.member, test.name));
-        let advice = "raise --time and --shrink-time, or delete its file";
-        finding(UNPROVEN_FIX, &remedy(advice))
-            .filter(|_| own.any(|fix| tally.passes < fix.min_passes))
+    fn saved_rates(&self, test: Test<'_>) -> impl Iterator<Item = Rate> {
+        let is_own = move |(member, saved): &&(usize, &Saved)| {
+            *member == test.member && saved.test == test.name
+        };
+        self.saved.iter().filter(is_own).map(|(_, saved)| saved.rate)
     }
 
     fn save(
@@ -309,9 +310,7 @@ impl Judge<'_> {
         let Some(directory) = &self.options.directory else { return finding };
 
         // A short search must not replace the rate of a longer one, with which a fix is compared.
-        let is_own =
-            |(member, saved): &&(usize, &Saved)| *member == test.member && saved.test == test.name;
-        let saved_rates = self.saved.iter().filter(is_own).map(|(_, saved)| saved.rate);
+        let saved_rates = self.saved_rates(test);
         let rate =
             saved_rates.chain([report.rate]).max_by_key(|rate| rate.runs).unwrap_or(report.rate);
 

@@ -1,17 +1,24 @@
 //! The gaps that a program leaves if the run ends after its latest step.
 
-use harness::{Spec, guest::Machine};
+use harness::{
+    Spec,
+    guest::{FinalGap, Machine},
+};
 
 use super::Instance;
 use crate::supervision::Step;
 
-const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off. Flush each line";
+const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off. Flush each line, and open the file only to write one";
 
 impl<S: Spec> Instance<S> {
     pub(super) fn set_final_gap(&self, step: &Step, machine: &mut Machine<'_>) {
         let may_buffer = self.recipe.accepts_assertions && step.may_buffer_sdk_lines;
-        machine.set_final_doubt(may_buffer.then_some(BUFFERED_ASSERTIONS));
-        machine.set_final_gap(self.unfinished_test().as_deref());
+        let gap = if may_buffer {
+            Some(FinalGap { text: BUFFERED_ASSERTIONS.into(), may_hide_failure: true })
+        } else {
+            self.unfinished_test().map(|text| FinalGap { text, may_hide_failure: false })
+        };
+        machine.set_final_gap(gap);
     }
 
     /// Describes a service that may be a test: it is running, it may end, and it serves nothing.

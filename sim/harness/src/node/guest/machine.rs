@@ -1,8 +1,7 @@
 //! A guest's access to its machine during a step.
 
 use std::{
-    any::Any, collections::BTreeMap, fmt::Display, io::IsTerminal as _, ops::Range, rc::Rc,
-    sync::Arc, time::Duration,
+    any::Any, fmt::Display, io::IsTerminal as _, ops::Range, rc::Rc, sync::Arc, time::Duration,
 };
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +17,7 @@ use crate::{
     node::{
         checks::micros,
         context::{Context, GuestEffects, RequestId},
-        link::{Command, ProcessLink},
+        link::{Command, FinalGap, ProcessLink},
         task::{Instruction, TaskId},
     },
     platform::{
@@ -371,20 +370,11 @@ impl Machine<'_> {
     }
 
     /// Like [`not_checked`](Self::not_checked), but only if the run ends before the node's next call of this.
-    pub fn set_final_gap(&mut self, what: Option<&str>) {
+    pub fn set_final_gap(&mut self, gap: Option<FinalGap>) {
         let Some(link) = ProcessLink::current() else { return };
-        self.set_own_entry(&mut link.run.final_gaps.borrow_mut(), what);
-    }
-
-    /// Like [`set_final_gap`](Self::set_final_gap), for a gap that may hide a failure. If most runs have it, there is no verdict.
-    pub fn set_final_doubt(&mut self, what: Option<&str>) {
-        let Some(link) = ProcessLink::current() else { return };
-        self.set_own_entry(&mut link.run.final_doubts.borrow_mut(), what);
-    }
-
-    fn set_own_entry(&self, gaps: &mut BTreeMap<NodeId, String>, what: Option<&str>) {
-        match what {
-            Some(what) => gaps.insert(self.id(), self.gap(what)),
+        let mut gaps = link.run.final_gaps.borrow_mut();
+        match gap {
+            Some(gap) => gaps.insert(self.id(), FinalGap { text: self.gap(&gap.text), ..gap }),
             None => gaps.remove(&self.id()),
         };
     }

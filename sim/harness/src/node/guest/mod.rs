@@ -13,6 +13,7 @@ pub use self::{
 };
 pub use super::{
     checks::own_property,
+    link::FinalGap,
     role::ProgramTraits,
     task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
 };

@@ -241,6 +241,9 @@ fn replay_searches_a_test_whose_saved_run_passes() {
 
     directory.write("test.sh", "true");
     assert_eq!(directory.run(&replay).exits_with(0).json()["result"], "passes");
+
+    let runs = format!("runs = {}", report["tests"][0]["rate"]["runs"]);
+    directory.edit(saved_file(&report), &runs, "runs = 1000000000");
     let short = directory.run(&format!("{replay} --seeds 1")).exits_with(2);
     assert_eq!(short.json()["verdict"], "no_verdict");
 }
@@ -252,17 +255,16 @@ fn search_gives_a_saved_failure_the_runs_that_show_a_fix() {
     let file = saved_file(&report);
     let text = directory.read(file);
     let runs = format!("runs = {}", report["tests"][0]["rate"]["runs"]);
-    let short_search =
-        |flags| directory.run(&format!("flaky --json --seeds 1 {flags}-- sh test.sh"));
+    let short_search = || directory.run("flaky --json --seeds 1 -- sh test.sh");
 
     directory.write("test.sh", "true");
     directory.write(file, text.replace(&runs, "runs = 40"));
-    let test = &short_search("").exits_with(0).json()["tests"][0];
+    let test = &short_search().exits_with(0).json()["tests"][0];
     let failures = test["saved_rate"]["failures"].as_u64().unwrap();
     assert!(test["rate"]["runs"].as_u64().unwrap() * failures > 7 * 40, "{test:#}");
 
     directory.write(file, text.replace(&runs, "runs = 1000000000"));
-    assert_eq!(findings(&short_search("--time 2s ").exits_with(2).json()), ["sh test.sh: limited"]);
+    assert_eq!(findings(&short_search().exits_with(2).json()), ["sh test.sh: limited"]);
 }
 
 #[test]
