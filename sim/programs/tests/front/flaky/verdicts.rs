@@ -234,6 +234,7 @@ fn replay_searches_a_test_whose_saved_run_passes() {
     let Some(directory) = script(HEADS) else { return };
     let report = directory.run("flaky --json --seeds 12 -- sh test.sh").exits_with(1).json();
     let replay = format!("flaky --json --replay {}", saved_file(&report));
+    let saved = directory.read(saved_file(&report));
 
     // The test now fails for the other half of the bytes.
     directory.write("test.sh", format!("! {HEADS}"));
@@ -243,7 +244,7 @@ fn replay_searches_a_test_whose_saved_run_passes() {
     assert_eq!(directory.run(&replay).exits_with(0).json()["result"], "passes");
 
     let runs = format!("runs = {}", report["tests"][0]["rate"]["runs"]);
-    directory.edit(saved_file(&report), &runs, "runs = 1000000000");
+    directory.write(saved_file(&report), saved.replace(&runs, "runs = 1000000000"));
     let short = directory.run(&format!("{replay} --seeds 1")).exits_with(2);
     assert_eq!(short.json()["verdict"], "no_verdict");
 }
