@@ -50,7 +50,7 @@ impl Run<'_> {
             peer: peer_address(STRANGER),
             advertise_client: client_address(STRANGER),
             advertise_peer: peer_address(STRANGER),
-            start: Start::Join { members: vec![peer_address(1)] },
+            start: Start::Join { members: vec![settings[0].advertise_peer.clone()] },
             data: None,
             ..settings[0].clone()
         };

@@ -327,7 +327,11 @@ impl Session<'_, '_> {
             Command::RaiseLimits if layout.ring.limits().key == request.max_key => {}
             Command::Reweigh(..) | Command::Rebalance | Command::RaiseLimits => {
                 reasons.certain("is in progress", is_joint);
-                reasons.possible("are down", !self.is_quiet);
+
+                // A joiner that was dropped while it was cut off still has the old ring, although the cluster is healthy.
+                let runs_me = |node: &u32| layout.member_on(*node) == Some(me);
+                let is_connected = self.healthy_nodes().iter().any(runs_me);
+                reasons.possible("are down", !self.is_quiet || !is_connected);
             }
             Command::Upgrade => {}
             Command::JoinOtherCluster => reasons.certain.push("start an empty node"),
