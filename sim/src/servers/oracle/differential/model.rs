@@ -260,7 +260,7 @@ impl Model {
             }
             // These two are on keys outside the model. The script runs EXISTS on a key that is never written.
             ["EVAL_RO", _, "1", OTHER_KEY] => return self.expect(Pattern::Between(0, 0), reply),
-            ["GETEX", key] if key != self.key => return Ok(()),
+            ["GET", key] if key != self.key && key != OTHER_KEY => return Ok(()),
             // The oracle may flush the caches at any time.
             ["EVALSHA" | "EVALSHA_RO", ..] if code(reply) == Some("NOSCRIPT") => return Ok(()),
             ["EVALSHA" | "EVALSHA_RO", .., argument] => {

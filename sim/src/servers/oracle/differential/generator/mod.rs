@@ -359,10 +359,11 @@ impl<'a> Generator<'a> {
         let ms = pick(&[1, 2, 5, 20], self.random);
         let value = self.value();
 
-        // Two batches of another slot hold the reply back, so that only the deadline can cancel the script.
+        // Reads of another slot hold the reply back, so that only the deadline can cancel the script. They are plain, because
+        // the next write would wait for a conditional one.
         if self.random.random_bool(0.5) {
             let other_slot = RING_SIZE - 1 - self.below(1_000) as u16;
-            let slow = format!("GETEX {}", in_slot(other_slot, "~"));
+            let slow = format!("GET {}", in_slot(other_slot, "~"));
             self.end_pipeline();
             self.send_all(&[&slow, &slow]);
         }
