@@ -1,7 +1,7 @@
 //! Orrery's model checker. It explores every order of events in a small cluster that runs the production state
 //! machines.
 //!
-//! [`actor`] lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`], so no protocol
+//! `actor` lets stateright run a [`kv::core::shard::Shard`] with its [`kv::core::topology::Topology`], so no protocol
 //! logic is duplicated. [`world`] defines the possible actions, and [`models`] defines the models.
 
 mod actor;

@@ -1,5 +1,5 @@
 //! Dispatch to the property checkers when a run ends. P2, P14, P17 and slot ownership are also checked after each step,
-//! in [`crate::invariants`].
+//! in the module `invariants`.
 //!
 //! [`Guarantee`] lists every property, and [`Property`] a part of them under the same ids. Both implement the
 //! harness's trait for a list of properties, which is imported as `Properties`.

@@ -1,7 +1,7 @@
 //! Orrery's deterministic simulation: the store as a system of the [`harness`].
 //!
 //! A [`scenario::Scenario`] determines an entire run: the cluster, the clients' operations, the faults and the network.
-//! [`generate`] derives one from a seed, [`runner`] runs it on `kv`'s own nodes, and [`invariants`] and [`properties`]
+//! [`generate`] derives one from a seed, [`runner`] runs it on `kv`'s own nodes, and `invariants` and [`properties`]
 //! check it.
 //!
 //! `cargo sim` builds with `--cfg madsim`, which replaces the process's clocks and random numbers. Without that flag the

@@ -1,7 +1,7 @@
 //! P14 clock-causality: a write's version is above every version of the key that its coordinator has seen.
 //!
 //! The other half, that no stored version exceeds true time plus the drift bound, is checked after each step in
-//! [`crate::invariants`].
+//! the module `invariants`.
 
 use std::collections::BTreeMap;
 

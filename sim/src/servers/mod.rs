@@ -2,7 +2,7 @@
 //! split writes anywhere and break.
 //!
 //! The server is that of `kv`, unchanged. madsim runs its tasks, and [`pipes`] is the network. Scenarios are the same
-//! as for the node simulation; [`fit`] removes the unsupported parts.
+//! as for the node simulation; `fit` removes the unsupported parts.
 //!
 //! A run starts the cluster, applies the *load* (clients, faults and ring changes), *heals* all faults, and waits for
 //! the nodes to converge. Final checks and drills follow. The *oracle* is an extra client that compares each reply

@@ -264,7 +264,7 @@ impl<N: Node> Sim<N> {
         }
     }
 
-    /// [Decodes](crate::fuzz) any bytes into one run with this simulation's options, and checks it. The checks that need an entire
+    /// [Decodes](crate::low_level::fuzz) any bytes into one run with this simulation's options, and checks it. The checks that need an entire
     /// sweep, such as [`sometimes`](Self::sometimes), do not apply.
     ///
     /// # Errors
