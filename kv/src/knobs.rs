@@ -2,7 +2,7 @@
 //! do nothing.
 //!
 //! A *knob* is a size constant that a simulation may override, so that a few keys fill a batch, a queue or a page. Code reads
-//! it as `knob!(NAME)`. The name must be unique among the knobs, which `sim/src/scenario/sizes.txt` lists.
+//! it as `knob!(NAME)`. The name must be unique among the knobs, which `sim/store/src/scenario/sizes.txt` lists.
 //!
 //! A *probe* asserts a bound, or records that a timeout has fired. `bounds.txt` and `timeouts.txt` list them, and the default
 //! sweep must reach each one.

@@ -31,8 +31,8 @@ fn engine_simulation_passes_the_stored_regressions() {
     run_cargo(&["sim", "--version"]);
     let sim = root().join("target/sim/release/sim");
 
-    let files: Vec<_> = fs::read_dir(root().join("sim/regressions")).unwrap().collect();
-    assert!(!files.is_empty(), "sim/regressions is empty");
+    let files: Vec<_> = fs::read_dir(root().join("sim/store/regressions")).unwrap().collect();
+    assert!(!files.is_empty(), "sim/store/regressions is empty");
     for file in files {
         output_of(Command::new(&sim).arg("replay").arg(file.unwrap().path()));
     }

@@ -444,7 +444,7 @@ const SIMULATIONS: &[Entry] = &[
         .with("--save {dir}/witness.txt", "a temporary directory"),
     entry(
         "cargo model replay witness.txt",
-        &["cargo model replay sim/bugs/witnesses/01-purged-by-age.model.txt"],
+        &["cargo model replay sim/store/bugs/witnesses/01-purged-by-age.model.txt"],
         Expect::Exits(0),
         "the witness of a planted bug, which passes without it",
     ),
@@ -458,8 +458,8 @@ const PLANTED_BUGS: &[Entry] = &[
     shown("cargo sim bugs --with canary -- --seeds 20")
         .with("--json", "JSON, so that nothing is shrunk")
         .expecting(Expect::Exits(1)),
-    shown("cargo sim bugs --dir sim/bugs/unseen")
-        .with("--dir sim/bugs --only canary", "the planted bugs, which need no other build"),
+    shown("cargo sim bugs --dir sim/store/bugs/unseen")
+        .with("--dir sim/store/bugs --only canary", "the planted bugs, which need no other build"),
 ];
 
 const DEBUG: &str = "scaled down, and reuses the test build";

@@ -54,7 +54,7 @@ const LAYERS: [(&str, &str, &str); 12] = [
     ),
     ("kv/src", "cli", "signals units < args < client < backup manual node ring transfer"),
     (
-        "sim/src",
+        "sim/store/src",
         "",
         "adapter coverage exemptions reference watchdog < scenario < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
     ),
@@ -83,17 +83,17 @@ const LAYERS: [(&str, &str, &str); 12] = [
 /// The packages of the workspace.
 const PACKAGES: [&str; 16] = [
     "kv/src",
-    "sim/src",
+    "sim/store/src",
     "sim/harness/src",
     "sim/hooks/src",
-    "sim/pipes/src",
-    "sim/planted/src",
+    "sim/store/pipes/src",
+    "sim/store/planted/src",
     "sim/programs/src",
     "sim/mutants/src",
-    "sim/raft-example/src",
-    "sim/redis-model/src",
-    "sim/async-example/src",
-    "sim/async-example/benchmark/src",
+    "sim/examples/raft/src",
+    "sim/store/redis-model/src",
+    "sim/examples/async/src",
+    "sim/examples/async/benchmark/src",
     "model/src",
     "tests/src",
     "tests/source/src",
@@ -104,7 +104,7 @@ const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
 /// The values that carry several meanings, each with the only modules that may name it.
 const CARRIERS: [(&str, &[&str]); 3] = [
     ("body.name() ==", &[]),
-    ("KEY_PREFIX", &["sim/src/scenario/conditional.rs"]),
+    ("KEY_PREFIX", &["sim/store/src/scenario/conditional.rs"]),
     ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
 ];
 /// The maximum length of a file before its tests.
@@ -314,7 +314,7 @@ fn kv_modules_import_only_allowed_modules() {
 
 #[test]
 fn harness_and_tools_do_not_import_what_they_test() {
-    for dir in ["sim/harness", "sim/planted", "sim/mutants"] {
+    for dir in ["sim/harness", "sim/store/planted", "sim/mutants"] {
         let manifest = fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap();
         let depends =
             |name: &&str| manifest.lines().any(|line| line.starts_with(&format!("{name}.")));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use source_checks::documents::{code_spans, commands_of, pages, prose, read, root};
 
 /// The directories from which the manual names source paths.
-const SOURCE_ROOTS: [&str; 4] = ["", "kv/src", "sim/src", "sim/src/invariants"];
+const SOURCE_ROOTS: [&str; 4] = ["", "kv/src", "sim/store/src", "sim/store/src/invariants"];
 
 /// The targets of a page's links, except those to other sites.
 fn links(text: &str) -> Vec<String> {
@@ -111,14 +111,14 @@ fn async_page_shows_the_tested_code() {
     let page = read("docs/testing/async.md");
     let (_, rest) = page.split_once("```rust\n").unwrap();
     let (code, _) = rest.split_once("```").unwrap();
-    assert!(read("sim/async-example/tests/services/tutorial.rs").contains(code));
+    assert!(read("sim/examples/async/tests/services/tutorial.rs").contains(code));
 }
 
 #[test]
 fn readme_shows_the_tested_code() {
     // A doc test of the client, and a test of the simulation.
     let tested =
-        read("kv/src/client/mod.rs").replace("//! ", "") + &read("sim/tests/all/readme.rs");
+        read("kv/src/client/mod.rs").replace("//! ", "") + &read("sim/store/tests/all/readme.rs");
 
     let readme = read("README.md");
     let blocks = Vec::from_iter(readme.split("```rust\n").skip(1));

@@ -1,6 +1,6 @@
 //! The planted bugs apply to the working tree. `cargo sim bugs --check` also combines and compiles them.
 
-#[path = "../../../sim/planted/src/diff.rs"]
+#[path = "../../../sim/store/planted/src/diff.rs"]
 mod diff;
 
 use std::fs;
@@ -11,7 +11,7 @@ use source_checks::documents::root;
 fn every_planted_patch_applies() {
     let mut applied = 0;
     let mut stale = Vec::new();
-    let directories = ["sim/bugs", "sim/bugs/unseen"];
+    let directories = ["sim/store/bugs", "sim/store/bugs/unseen"];
     for entry in
         directories.iter().flat_map(|directory| fs::read_dir(root().join(directory)).unwrap())
     {
@@ -28,5 +28,5 @@ fn every_planted_patch_applies() {
     }
 
     assert!(stale.is_empty(), "{}", stale.join("\n"));
-    assert!(applied > 0, "sim/bugs has no patch");
+    assert!(applied > 0, "sim/store/bugs has no patch");
 }

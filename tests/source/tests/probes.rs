@@ -31,7 +31,7 @@ fn bounds(sources: &Sources) -> BTreeSet<Item> {
     bounds.extend(fields(sources, "node/config.rs", "NodeConfig", "usize"));
     bounds.extend(fields(sources, "core/shard/config.rs", "Bounds", "usize"));
 
-    let sizes = read("sim/src/scenario/sizes.txt");
+    let sizes = read("sim/store/src/scenario/sizes.txt");
     for entry in entries(&sizes).iter().filter(|entry| entry.kind != "fixed") {
         let is_limit = |name: &&str| {
             ["MAX_", "BYTES", "QUEUE", "BUDGET"].iter().any(|word| name.contains(word))
@@ -114,14 +114,16 @@ fn flaw_of(entry: &Entry<'_>, name: &str, sources: &Sources) -> Option<&'static 
 #[test]
 fn every_bound_is_asserted_or_explained() {
     let sources = kv_sources();
-    let problems = problems(&read("sim/src/scenario/bounds.txt"), &bounds(&sources), &sources);
+    let problems =
+        problems(&read("sim/store/src/scenario/bounds.txt"), &bounds(&sources), &sources);
     assert!(problems.is_empty(), "update bounds.txt, whose header has the format: {problems:#?}");
 }
 
 #[test]
 fn every_timeout_fires_or_is_explained() {
     let sources = kv_sources();
-    let problems = problems(&read("sim/src/scenario/timeouts.txt"), &timeouts(&sources), &sources);
+    let problems =
+        problems(&read("sim/store/src/scenario/timeouts.txt"), &timeouts(&sources), &sources);
     assert!(problems.is_empty(), "update timeouts.txt, whose header has the format: {problems:#?}");
 }
 
@@ -154,12 +156,12 @@ fn duration_of(definition: &str) -> Duration {
 
 #[test]
 fn longest_outage_outlasts_every_timeout_that_fires() {
-    let generator = read("sim/src/generate/edge_cases/long_outage.rs");
+    let generator = read("sim/store/src/generate/edge_cases/long_outage.rs");
     let longest =
         generator.split_once("const LONGEST_MS: u64 = ").unwrap().1.split_once(';').unwrap().0;
     let longest = Duration::from_millis(longest.replace('_', "").parse().unwrap());
 
-    let list = read("sim/src/scenario/timeouts.txt");
+    let list = read("sim/store/src/scenario/timeouts.txt");
     let sources = kv_sources();
     for entry in entries(&list).iter().filter(|entry| entry.kind == "fires") {
         let listed =
@@ -172,7 +174,7 @@ fn longest_outage_outlasts_every_timeout_that_fires() {
 
 #[test]
 fn every_monitor_has_a_planted_bug() {
-    let bugs = fs::read_dir(root().join("sim/bugs")).unwrap();
+    let bugs = fs::read_dir(root().join("sim/store/bugs")).unwrap();
     let names = Vec::from_iter(bugs.map(|bug| bug.unwrap().file_name().into_string().unwrap()));
     let numbers = BTreeSet::from_iter(
         names.iter().filter_map(|name| name.split_once('-')?.0.parse::<u32>().ok()),

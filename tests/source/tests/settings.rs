@@ -22,7 +22,9 @@ fn options() -> BTreeMap<String, String> {
 #[test]
 fn every_setting_is_drawn_or_exempt() {
     let mut options = options();
-    for line in read("sim/src/scenario/settings.txt").lines().filter(|it| !it.starts_with('#')) {
+    for line in
+        read("sim/store/src/scenario/settings.txt").lines().filter(|it| !it.starts_with('#'))
+    {
         let words = Vec::from_iter(line.split(' '));
         for name in words[0].split(',') {
             let attribute = options.remove(name).unwrap_or_else(|| panic!("no option --{name}"));

@@ -1,4 +1,4 @@
-//! The size constants of `kv` against `sim/src/scenario/sizes.txt`, which says how the simulations get past each one.
+//! The size constants of `kv` against `sim/store/src/scenario/sizes.txt`, which says how the simulations get past each one.
 //! Sources are read as text, which relies on rustfmt's layout. Test-only code is ignored.
 
 use std::{
@@ -9,7 +9,7 @@ use std::{
 
 use source_checks::documents::{self, root};
 
-const LIST: &str = "sim/src/scenario/sizes.txt";
+const LIST: &str = "sim/store/src/scenario/sizes.txt";
 const INTEGERS: [&str; 12] =
     ["u8", "u16", "u32", "u64", "u128", "usize", "i8", "i16", "i32", "i64", "i128", "isize"];
 

@@ -36,7 +36,7 @@ fn async_tests_pass_on_the_newest_tokio() {
 
     let cargo = |arguments: &[&str]| {
         let mut command = cargo();
-        command.args(arguments).current_dir(copy.join("sim/async-example"));
+        command.args(arguments).current_dir(copy.join("sim/examples/async"));
         command
             .env("RUSTFLAGS", "--cfg tokio_unstable")
             .env("CARGO_TARGET_DIR", root.join("target"));

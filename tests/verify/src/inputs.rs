@@ -18,12 +18,12 @@ const READS: &[(&str, &[&str])] = &[
     ("fuzz/fuzz_targets/raft.rs", &["sim/harness/examples"]),
     ("fuzz/fuzz_targets/ring.rs", &["tests/src/fuzz/ring.rs"]),
     ("kv/examples", &["tests/src/cargo.rs"]),
-    ("sim/async-example/tests/services", &["sim/async-example/tests"]),
+    ("sim/examples/async/tests/services", &["sim/examples/async/tests"]),
     ("sim/harness/examples/raft.rs", &["sim/harness/tests/raft_bugs/textbook"]),
     ("sim/harness/src", &["sim/harness/examples/async"]),
     ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
     ("sim/mutants/src", &["kv/src", "sim/mutants/survivors.txt"]),
-    ("sim/planted/src", &["tests/src/cargo.rs"]),
+    ("sim/store/planted/src", &["tests/src/cargo.rs"]),
     (
         "sim/programs/src",
         &["sim/programs/examples", "docs/reference/system-calls.md", "fuzz/corpus/readers"],
@@ -31,7 +31,10 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/programs/tests/main.rs", &["fuzz/corpus/readers"]),
     ("sim/programs/tests/front/omissions.rs", &["docs/reference/scenarios.md"]),
     ("sim/programs/tests/front/races", &["sim/programs/benchmark/races/programs"]),
-    ("sim/tests/all", &["deploy/sweep", "fuzz/corpus", "sim/bugs", "sim/regressions"]),
+    (
+        "sim/store/tests/all",
+        &["deploy/sweep", "fuzz/corpus", "sim/store/bugs", "sim/store/regressions"],
+    ),
     ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),
     // It builds this example with each program, for the sake of its features.
     ("tests/src/process.rs", &["kv/examples/client.rs"]),
@@ -45,8 +48,11 @@ const READS: &[(&str, &[&str])] = &[
         "tests/tests/servers",
         &["README.md", "docs/testing/applications.md", "sim/programs/benchmark"],
     ),
-    ("tests/tests/verification.rs", &["sim/regressions"]),
-    ("tests/tests/walkthrough.rs", &["kv/examples", "sim/bugs/witnesses", "tests/verify/src"]),
+    ("tests/tests/verification.rs", &["sim/store/regressions"]),
+    (
+        "tests/tests/walkthrough.rs",
+        &["kv/examples", "sim/store/bugs/witnesses", "tests/verify/src"],
+    ),
     ("tests/verify/src", &["tests/src/cargo.rs"]),
 ];
 

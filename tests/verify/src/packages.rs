@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::workspace::ROOT;
 
 const MAIN_WORKSPACE: &str = "Cargo.toml";
-const OTHER_WORKSPACES: [&str; 2] = ["sim/async-example/Cargo.toml", "fuzz/Cargo.toml"];
+const OTHER_WORKSPACES: [&str; 2] = ["sim/examples/async/Cargo.toml", "fuzz/Cargo.toml"];
 
 pub struct Package {
     pub name: String,

@@ -5,7 +5,7 @@
 //!
 //! | Revision | Samples, below `sim/` |
 //! | --- | --- |
-//! | 0, without the field | `harness/tests/released/c9aa626`, `async-example/tests/released/c9aa626` |
+//! | 0, without the field | `harness/tests/released/c9aa626`, `examples/async/tests/released/c9aa626` |
 //! | 1 | `harness/tests/released/7922b694`, `programs/tests/released/7922b694` |
 //! | 2 | `harness/tests/released/e91573da`, `programs/tests/released/e91573da` |
 //! | 3 | `programs/tests/released/56c93570` |

@@ -24,7 +24,7 @@ const LOOM: &str = "--profile loom --config target.'cfg(all())'.rustflags=['--cf
 
 /// The build of the async examples. Their benchmark needs `madsim`, which means nothing to their tests, so one set of
 /// flags serves the tests and clippy. The tests are too short to repay the optimization of other dependencies.
-const ASYNC: &str = "--locked --manifest-path sim/async-example/Cargo.toml --target-dir target/async \
+const ASYNC: &str = "--locked --manifest-path sim/examples/async/Cargo.toml --target-dir target/async \
                      --config target.'cfg(all())'.rustflags=['--cfg','tokio_unstable','--cfg','madsim'] \
                      --config profile.dev.package.'*'.opt-level=0 \
                      --config profile.dev.package.harness.opt-level=1 \
@@ -126,7 +126,7 @@ fn paths<const N: usize>(paths: [&str; N]) -> Inputs {
 /// The checks that compile neither the store nor the harness.
 fn source_checks(graph: &Graph) -> Vec<Step> {
     // With `--all`, cargo would format the main workspace again.
-    let async_format = "fmt --check --manifest-path sim/async-example/Cargo.toml -p async-example -p async-benchmark";
+    let async_format = "fmt --check --manifest-path sim/examples/async/Cargo.toml -p async-example -p async-benchmark";
 
     vec![
         Step::new("format", Source, "fmt --all --check", graph.all_code()),
@@ -174,7 +174,7 @@ fn lints(graph: &Graph) -> Vec<Step> {
             "patches",
             SimulationLints,
             "sim bugs --check",
-            graph.library("model").with(["sim/bugs"]),
+            graph.library("model").with(["sim/store/bugs"]),
         ),
         Step::clippy("clippy-loom", Loom, LOOM, graph.test_program("interleavings")),
         Step::clippy(

@@ -27,7 +27,7 @@ const READ_IN_STEP: &[(&str, &str)] = &[
 ];
 
 /// Tools whose paths are for their users. The steps that run them on the repository state their own inputs.
-const NOT_READ: &[&str] = &["sim/planted/src", "tests/verify"];
+const NOT_READ: &[&str] = &["sim/store/planted/src", "tests/verify"];
 
 fn graph() -> Graph {
     Graph { packages: packages::read().unwrap() }

@@ -112,7 +112,7 @@ fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
     }
 
     let inputs = match name.as_str() {
-        "planted" => graph.unit_tests(name).with(["sim/bugs"]),
+        "planted" => graph.unit_tests(name).with(["sim/store/bugs"]),
         // Its tests compare the inputs of the steps with what the code reads.
         "verify" => graph.all_code(),
         _ => graph.unit_tests(name),

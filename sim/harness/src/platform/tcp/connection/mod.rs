@@ -1,5 +1,5 @@
 //! One end of a reliable byte stream: a state machine with retransmission, flow control and keepalive, modelled on the
-//! TCP of Linux. The differential test of `sim/async-example` compares it with real sockets.
+//! TCP of Linux. The differential test of `sim/examples/async` compares it with real sockets.
 
 mod timers;
 mod urgent;
