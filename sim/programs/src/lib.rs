@@ -54,18 +54,10 @@ pub mod cli;
 mod config;
 pub mod exec;
 pub mod flaky;
-mod history;
-mod host;
-mod image;
 mod instance;
-mod launch;
-#[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-mod linux;
 pub mod operations;
 mod program;
 pub mod protocol;
-mod supervision;
-mod text;
 mod web;
 
 pub use self::{
@@ -82,5 +74,5 @@ pub mod fuzz {
 
 /// Returns why this platform cannot run programs, if it cannot. A test can print that and return.
 pub fn unsupported() -> Option<&'static str> {
-    launch::target::UNSUPPORTED
+    sim_linux::launch::target::UNSUPPORTED
 }

@@ -66,22 +66,22 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/programs/src",
         "",
-        "host text < image < operations supervision < history linux < launch < exec protocol < web < flaky instance < program < config < cli",
+        "exec flaky operations < protocol < web < instance < program < config < cli",
     ),
     (
-        "sim/programs/src",
-        "linux",
-        "abi code < platform trace < debugger kernel < boot syscalls < supervisor",
+        "sim/linux/src",
+        "",
+        "supervision < abi code < platform trace < debugger kernel < boot syscalls < supervisor < launch",
     ),
     (
-        "sim/programs/src",
-        "linux/kernel",
+        "sim/linux/src",
+        "kernel",
         "jvm sdk_messages watch < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads traced_jvm < state < routines",
     ),
-    ("sim/programs/src", "linux/syscalls", "handlers row < table < dispatch"),
+    ("sim/linux/src", "syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 16] = [
+const PACKAGES: [&str; 20] = [
     "kv/src",
     "sim/store/src",
     "sim/harness/src",
@@ -89,6 +89,10 @@ const PACKAGES: [&str; 16] = [
     "sim/store/pipes/src",
     "sim/store/planted/src",
     "sim/programs/src",
+    "sim/flaky/src",
+    "sim/history/src",
+    "sim/image/src",
+    "sim/linux/src",
     "sim/mutants/src",
     "sim/examples/raft/src",
     "sim/store/redis-model/src",
@@ -397,13 +401,13 @@ fn only_the_typed_layer_of_the_harness_is_generic_over_a_node() {
 fn only_the_platform_of_the_supervisor_touches_the_host() {
     const HOST_MODULES: [&str; 6] =
         ["std::env", "std::fs", "std::os", "std::process", "std::thread", "nix::"];
-    /// A debugger's session begins after the run.
-    const EXEMPT_LAYERS: [&str; 3] = ["abi", "platform", "debugger"];
+    /// A debugger's session begins after the run, and the last two surround the supervisor.
+    const EXEMPT_LAYERS: [&str; 5] = ["abi", "platform", "debugger", "launch", "supervision"];
     const PLAIN_VALUES: [&str; 2] = ["nix::errno::Errno", "nix::sys::signal::Signal"];
 
-    let mut files = package("sim/programs/src");
+    let mut files = package("sim/linux/src");
     files.retain(|module, _| {
-        matches!(&module[..], [linux, layer, ..] if linux == "linux" && !EXEMPT_LAYERS.contains(&&**layer))
+        module.first().is_some_and(|layer| !EXEMPT_LAYERS.contains(&layer.as_str()))
     });
     assert!(!files.is_empty());
 

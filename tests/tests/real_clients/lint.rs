@@ -15,11 +15,10 @@ const TYPED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/
 const AGREEMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/tests/agreement");
 
 /// The plug-ins of test runners.
-const PLUG_INS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/exec/runner");
+const PLUG_INS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/flaky/src/exec/runner");
 
 /// The tracer that runs within a program's CPython.
-const TRACER: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/programs/src/linux/platform/tracer.py");
+const TRACER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sim/linux/src/platform/tracer.py");
 
 /// The flags of mypy for scripts whose libraries are not installed.
 const LENIENT: &str = "--disallow-untyped-defs --ignore-missing-imports";
@@ -36,10 +35,7 @@ static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
         installed::copy_files(&format!("../sim/programs/benchmark/{name}"), &copy);
     }
     installed::copy_files("../sim/programs/examples/releases", &directory.join("releases"));
-    installed::copy_files(
-        "../sim/programs/src/exec/runner/node",
-        &directory.join("sources/runners"),
-    );
+    installed::copy_files("../sim/flaky/src/exec/runner/node", &directory.join("sources/runners"));
     installed::copy_files(
         "../sim/programs/tests/front/flaky/node",
         &directory.join("sources/sample"),

@@ -167,6 +167,43 @@ pub fn one_line(text: &str) -> String {
     line
 }
 
+/// The number of characters of an input that a message quotes.
+const MAX_EXCERPT: usize = 200;
+
+/// The Jaro-Winkler similarity above which a name is taken for a misspelling of another.
+const MIN_SIMILARITY: f64 = 0.7;
+
+/// Returns the start of `bytes` as one line without control characters.
+pub fn excerpt(bytes: &[u8]) -> String {
+    start_of(String::from_utf8_lossy(bytes).trim())
+}
+
+fn start_of(text: &str) -> String {
+    let mut characters = text.chars();
+
+    let mut excerpt = one_line(&String::from_iter(characters.by_ref().take(MAX_EXCERPT)));
+    if characters.next().is_some() {
+        excerpt.push_str("...");
+    }
+    excerpt
+}
+
+/// Returns the message for a `name` that is none of `known`. It suggests the nearest one, or else lists them.
+pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    let name = start_of(name);
+    let known = Vec::from_iter(known);
+    let similarity = |candidate: &str| strsim::jaro_winkler(&name, candidate);
+    let nearest = known.iter().max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+
+    match nearest {
+        None => format!("unknown {kind} `{name}`; there is none here"),
+        Some(nearest) if similarity(nearest) > MIN_SIMILARITY => {
+            format!("unknown {kind} `{name}`; did you mean `{nearest}`?")
+        }
+        Some(_) => format!("unknown {kind} `{name}`; use one of `{}`", known.join("`, `")),
+    }
+}
+
 /// The maximum number of characters that [`truncated`] keeps.
 const MAX_CHARS: usize = 160;
 

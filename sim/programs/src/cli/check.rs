@@ -8,12 +8,12 @@ use std::{
 
 use harness::{Conclusion, low_level::text::print_stderr};
 use serde_json::json;
+use sim_history::{MAX_MEBIBYTES, Report};
+use sim_image::text::{
+    file_name, print, {self},
+};
 
 use super::arguments::Check;
-use crate::{
-    history::{self, MAX_MEBIBYTES, Report},
-    text::{self, file_name, print},
-};
 
 /// A part of every page that draws a history.
 const PAGE_MARK: &str = r#"<h1><span id="verdict"></span>"#;
@@ -55,7 +55,7 @@ fn conclude(arguments: &Check) -> Result<Conclusion, String> {
     } else {
         (file_name(history), text::file::read(history, MAX_MEBIBYTES)?)
     };
-    let report = history::check(text, options).map_err(|error| error.describe(&name))?;
+    let report = sim_history::check(text, options).map_err(|error| error.describe(&name))?;
     let page = page.and_then(|page| draw(&report, &name, &page));
 
     if *json {

@@ -4,12 +4,12 @@ use std::{path::Path, process::ExitCode};
 
 use clap::ValueEnum as _;
 use harness::Conclusion;
+use sim_image::text::{print, shell_word};
 
 use super::{
     arguments::{Example, Run},
     init, simulate,
 };
-use crate::text::{print, shell_word};
 
 pub(super) fn run(parent: &Path, example: Example) -> Result<ExitCode, String> {
     if let Some(reason) = crate::unsupported() {

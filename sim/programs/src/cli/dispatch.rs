@@ -4,12 +4,16 @@ use std::{path::Path, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser as _};
 use harness::{Conclusion, arguments::Command as SimCommand};
+use sim_flaky::{
+    cli::{exec, flaky},
+    options::DEFAULT_DIRECTORY,
+};
+use sim_image::text::file_name;
 
 use super::{
     arguments::{Cli, Command, Merge},
-    check, demo, exec, flaky, init, init_from, manual, simulate,
+    check, demo, init, init_from, manual, simulate,
 };
-use crate::{flaky::options::DEFAULT_DIRECTORY, text::file_name};
 
 /// Runs `orrery-sim` with the arguments of the process.
 pub fn main() -> ExitCode {

@@ -4,16 +4,19 @@ use std::{path::Path, sync::LazyLock};
 
 use clap::ValueEnum as _;
 use harness::{low_level::text::one_line, specs::KvRequest};
+use sim_flaky::{
+    exec::{runner::junit_xml::JunitFiles, schedule::Schedule},
+    saved::Saved,
+};
+use sim_history::{
+    Options,
+    operations::{KeyValue, choice::WorkloadName},
+};
+use sim_image::text;
 
 use crate::{
     config,
-    exec::{runner::junit_xml::JunitFiles, schedule::Schedule},
-    flaky::saved::Saved,
-    history::{self, Options},
-    image,
-    operations::{KeyValue, choice::WorkloadName},
     protocol::{Decoded, Exchange, HttpBuilder, HttpRequest, JsonLines, Protocol, RespBuilder},
-    text,
     web::{
         links,
         openapi::{Document, Suggestions},
@@ -32,7 +35,7 @@ pub fn history(bytes: &[u8]) -> bool {
 
     let mut has_verdict = false;
     for &name in WorkloadName::value_variants() {
-        match history::check(text.clone(), &Options::frugal(name)) {
+        match sim_history::check(text.clone(), &Options::frugal(name)) {
             Ok(report) => {
                 assert_is_text(&report.text("history"));
                 assert_eq!(
@@ -64,7 +67,7 @@ pub fn test_file(bytes: &[u8]) -> bool {
 /// Reads the bytes as the archive of an image, as one layer, and as the output of Compose, and stores nothing. Returns whether
 /// they are any of these.
 pub fn image(bytes: &[u8]) -> bool {
-    let [archive, layer] = image::import::read_in_memory(bytes);
+    let [archive, layer] = sim_image::import::read_in_memory(bytes);
     let results = [archive, layer, config::ComposeDocument::parse(bytes, &[]).map(drop)];
 
     for error in results.iter().filter_map(|result| result.as_ref().err()) {

@@ -1,13 +1,16 @@
 //! `init`: writes an example of the tutorials.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     io::Write as _,
     path::{Path, PathBuf},
 };
 
+use sim_image::text::{print, shell_word};
+
 use super::arguments::Example;
-use crate::text::{print, shell_word};
 
 /// The examples that need no package name this, because the `python3` of `PATH` is often a slow shim.
 const SYSTEM_PYTHON: &str = "/usr/bin/python3";

@@ -1,7 +1,9 @@
 //! `init --from`: writes the test of a compose file.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     io::Write as _,
     path::{Component, Path, PathBuf},
 };
@@ -10,10 +12,10 @@ use harness::{
     arguments::{Command, Invocation},
     low_level::text::{one_line, print_stderr},
 };
+use sim_image::text::{file_name, print, shell_word};
 
 use crate::{
     config::{ComposeDocument, load_compose, with_override},
-    text::{file_name, print, shell_word},
     web::exploration::Findings,
 };
 

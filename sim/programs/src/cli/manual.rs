@@ -4,8 +4,7 @@ use std::{fs, path::Path};
 
 use clap::Command;
 use clap_complete::Shell;
-
-use crate::text::print;
+use sim_image::text::print;
 
 pub(super) fn completions(mut command: Command, shell: Shell) -> Result<(), String> {
     let mut script = Vec::new();

@@ -2,15 +2,11 @@
 
 mod arguments;
 mod check;
-mod debugger;
 mod demo;
 mod dispatch;
-mod exec;
-mod flaky;
 pub(crate) mod fuzz;
 mod init;
 mod init_from;
-mod machine;
 mod manual;
 mod simulate;
 

@@ -6,13 +6,10 @@ use harness::{
     Roles, Sim,
     arguments::{Command, Invocation},
 };
+use sim_image::text::{print, shell_word};
 
 use super::arguments::{Run, Test};
-use crate::{
-    config::load,
-    text::{print, shell_word},
-    web::exploration::Findings,
-};
+use crate::{config::load, web::exploration::Findings};
 
 /// The name of the installed program.
 pub(super) const PROGRAM: &str = "orrery-sim";

@@ -1,6 +1,7 @@
 //! The client, and the roles that it talks to.
 
-use harness::{Roles, Sim};
+use harness::{Roles, Sim, low_level::text::unknown};
+use sim_history::operations::NamedWorkload;
 use toml::Spanned;
 
 use super::{
@@ -9,10 +10,12 @@ use super::{
     protocols,
     role_tables::{file_system_of, role_names},
     roles::add_roles,
-    schema::{self, Client, File},
+    schema::{
+        Client, File, {self},
+    },
     tasks::{CLIENT_ROLE, with_tasks},
 };
-use crate::{operations::NamedWorkload, protocol::JsonLines, text::unknown};
+use crate::protocol::JsonLines;
 
 /// The number of client programs unless the file sets it, which is that of the harness's own clients.
 const DEFAULT_CLIENTS: u32 = 3;

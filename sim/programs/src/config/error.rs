@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use harness::low_level::text::{excerpt, unknown};
+use sim_image::text::{file::line_at, file_name};
 use toml::Spanned;
-
-use crate::text::{excerpt, file::line_at, file_name, unknown};
 
 pub(super) struct Mistake {
     /// The offset in the file, in bytes. A missing table has none.

@@ -7,6 +7,12 @@ use std::{
 };
 
 use harness::{Roles, Sim, arguments::Invocation};
+use sim_history::operations::{
+    Bank, ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
+    RegisterTransactions, Transactions, UniqueIds,
+    choice::{Choice, WorkloadName},
+};
+use sim_image::{host::aliases::Aliases, source::Sources, text};
 
 use super::{
     client::{add_cluster, add_cluster_without_workload},
@@ -18,17 +24,7 @@ use super::{
     schema::{File, Paths, Workload},
     web,
 };
-use crate::{
-    host::aliases::Aliases,
-    image::source::Sources,
-    operations::{
-        Bank, ConditionalKeyValue, Counter, GrowOnlySet, KeyValue, Lock, Register,
-        RegisterTransactions, Transactions, UniqueIds,
-        choice::{Choice, WorkloadName},
-    },
-    text,
-    web::exploration::{Exploration, Findings},
-};
+use crate::web::exploration::{Exploration, Findings};
 
 const MAX_MEBIBYTES: u64 = 1;
 /// The directory, beside a file, below which its failures are saved by default.

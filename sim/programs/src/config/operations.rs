@@ -1,13 +1,11 @@
 //! The table of a user's own operations.
 
+use harness::low_level::text::{excerpt, unknown};
 use serde_json::json;
+use sim_history::operations::{Argument, Operation, OwnOperations};
 use toml::{Spanned, Value};
 
 use super::{error::Mistake, schema::Workload};
-use crate::{
-    operations::{Argument, Operation, OwnOperations},
-    text::{excerpt, unknown},
-};
 
 const FORMS: &str = r#"expected a range of integers such as [1, 5], choices such as ["a", "b"] or { choice = [1, 5] }, "unique", or { used = "OPERATION.ARGUMENT" }"#;
 

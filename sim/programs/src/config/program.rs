@@ -7,18 +7,20 @@ use std::{
     sync::Arc,
 };
 
+use sim_image::{
+    host::{aliases::Aliases, executable::FileSystem},
+    source::Sources,
+};
 use toml::Spanned;
 
 use super::{
     compose::Project,
     error::Mistake,
-    schema::{self, ClientProgram, Command, Cores, Disk, Memory},
+    schema::{
+        ClientProgram, Command, Cores, Disk, Memory, {self},
+    },
 };
-use crate::{
-    host::{aliases::Aliases, executable::FileSystem},
-    image::source::Sources,
-    program::Program,
-};
+use crate::program::Program;
 
 /// The size of an initial file, of which each node of each run has a copy.
 const MAX_FILE_MEBIBYTES: u64 = 16;

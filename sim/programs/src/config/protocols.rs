@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use sim_history::operations::NamedWorkload;
+use sim_image::host::executable::FileSystem;
 use toml::Spanned;
 
 use super::{error::Mistake, program::Base, schema};
-use crate::{
-    host::executable::FileSystem,
-    operations::NamedWorkload,
-    protocol::{
-        Http, HttpBuilder, HttpRequest, Resp, RespBuilder, TemplateError, Tool, ToolBuilder,
-    },
+use crate::protocol::{
+    Http, HttpBuilder, HttpRequest, Resp, RespBuilder, TemplateError, Tool, ToolBuilder,
 };
 
 /// Returns a builder with the settings of a connection.

@@ -1,12 +1,14 @@
 //! The roles that a file names, before any is built.
 
+use sim_image::host::executable::FileSystem;
 use toml::Spanned;
 
 use super::{
     program::Base,
-    schema::{self, File},
+    schema::{
+        File, {self},
+    },
 };
-use crate::host::executable::FileSystem;
 
 pub(super) type Table = Spanned<schema::Role>;
 

@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use harness::{Node, Role, Roles, Sim};
+use harness::{Node, Role, Roles, Sim, low_level::text::unknown};
 use toml::Spanned;
 
 use super::{
@@ -12,10 +12,12 @@ use super::{
     error::Mistake,
     program::Base,
     role_tables::{Table, own_tables, role_names},
-    schema::{self, File},
+    schema::{
+        File, {self},
+    },
     tasks::with_tasks,
 };
-use crate::{program::Program, text::unknown};
+use crate::program::Program;
 
 /// A role before it is known to take requests or not.
 struct Draft<'a> {

@@ -3,15 +3,12 @@
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time};
 
 use serde::{Deserialize, Deserializer, de::Error as _};
+use sim_history::operations::choice::{IsolationName, WorkloadName};
+use sim_image::text::date::TomlDate;
+use sim_linux::supervision::resources::{check_cores, check_disk, check_memory, parse_size};
 use toml::Spanned;
 
-use crate::{
-    operations::choice::{IsolationName, WorkloadName},
-    program::Restart,
-    supervision::resources::{check_cores, check_disk, check_memory, parse_size},
-    text::date::TomlDate,
-    web::endpoint::Endpoint,
-};
+use crate::{program::Restart, web::endpoint::Endpoint};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -1,5 +1,7 @@
 //! The actions and the checks of a file, and the roles on which they run.
 
+use harness::low_level::text::unknown;
+use sim_image::host::executable::FileSystem;
 use toml::Spanned;
 
 use super::{
@@ -7,13 +9,13 @@ use super::{
     program::Base,
     protocols::{http_connection, http_request, resp_connection},
     role_tables::role_names,
-    schema::{self, File},
+    schema::{
+        File, {self},
+    },
 };
 use crate::{
-    host::executable::FileSystem,
     instance::task::{ACTION, Action, Check},
     program::Program,
-    text::unknown,
 };
 
 /// The name of the role of the client programs.

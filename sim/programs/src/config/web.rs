@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{Roles, Sim, arguments::Invocation};
+use harness::{Roles, Sim, arguments::Invocation, low_level::text::unknown};
 use toml::Spanned;
 
 use super::{
@@ -18,7 +18,6 @@ use super::{
 };
 use crate::{
     program::Program,
-    text::unknown,
     web::{
         endpoint::Endpoint,
         exploration::{CLIENT_TIMEOUT, Exploration, Findings, Origin},

@@ -10,12 +10,12 @@ use harness::{
     guest::{Machine, Stream},
     workload::Requests,
 };
-
-use crate::{
+use sim_linux::{
     launch::{assertions::without_announcements, target::Supervisor},
-    protocol::{Decoded, Exchange, Protocol, Redirection},
     supervision::{ipv6_of, names::NameTable},
 };
+
+use crate::protocol::{Decoded, Exchange, Protocol, Redirection};
 
 /// The maximum number of a node's connections, and of the requests that wait for a client program.
 const MAX_CONNECTIONS: usize = 64;

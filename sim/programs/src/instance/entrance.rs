@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use harness::{RequestId, Spec, Violation, guest::Machine};
+use sim_linux::launch::recipe::Recipe;
 
 use super::{
     driver::{Answers, Codec, Driver, Route},
@@ -10,7 +11,6 @@ use super::{
     tool_driver::{ToolCodec, ToolDriver},
     web_driver::{WebDriver, WebUser},
 };
-use crate::launch::recipe::Recipe;
 
 /// The way in which the workload's requests reach a role.
 pub(crate) enum Entrance<S: Spec> {

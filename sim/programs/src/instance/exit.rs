@@ -9,12 +9,12 @@ use harness::{
     Spec, Violation,
     guest::{CONFIGURATION, EXIT, Guest as _, Machine},
 };
-
-use super::{Instance, restart_count::exhausted};
-use crate::{
+use sim_linux::{
     launch::recipe::Readiness,
     supervision::{CoreFile, Exit},
 };
+
+use super::{Instance, restart_count::exhausted};
 
 /// The time after an allowed exit before the program restarts, as a service manager's.
 const RESTART_DELAY: Duration = Duration::from_millis(250);

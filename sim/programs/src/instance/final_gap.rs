@@ -4,9 +4,9 @@ use harness::{
     Spec,
     guest::{FinalGap, Machine},
 };
+use sim_linux::supervision::Step;
 
 use super::Instance;
-use crate::supervision::Step;
 
 const BUFFERED_ASSERTIONS: &str = "may keep assertions in a buffer: at the end of a run, its SDK's file is open and empty, or its last line is cut off. Flush each line, and open the file only to write one";
 

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use harness::Violation;
+use sim_linux::{launch::node_command::NodeCommand, supervision::Exit};
 
 use super::shell::Shell;
-use crate::{launch::node_command::NodeCommand, supervision::Exit};
 
 /// The uptime at which the first starts. Docker needs about this long for an `exec`, and hooks come to rely on that.
 const START_DELAY: Duration = Duration::from_millis(100);

@@ -32,6 +32,18 @@ use harness::{
     guest::{CONFIGURATION, Exports, Guest, Machine, Phase, own_property},
     low_level::text::one_line,
 };
+use sim_image::host::executable::shim_advice;
+use sim_linux::{
+    launch::{
+        assertions::{Catalog, cut_off},
+        placeholders::View,
+        program_log::ProgramLog,
+        recipe::{Readiness, Recipe},
+        setup::Disks,
+        target::Supervisor,
+    },
+    supervision::{Exit, Mode, Step},
+};
 
 use self::{
     driver::Answer,
@@ -44,19 +56,7 @@ use self::{
     start_command::StartCommand,
     task::TaskBody,
 };
-use crate::{
-    host::executable::shim_advice,
-    launch::{
-        assertions::{Catalog, cut_off},
-        placeholders::View,
-        program_log::ProgramLog,
-        recipe::{Readiness, Recipe},
-        setup::Disks,
-        target::Supervisor,
-    },
-    protocol::{Decoded, Redirection},
-    supervision::{Exit, Mode, Step},
-};
+use crate::protocol::{Decoded, Redirection};
 
 /// The number of the latest refusals that an error names.
 const MAX_REFUSALS: usize = 4;

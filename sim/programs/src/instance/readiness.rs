@@ -6,16 +6,16 @@ use harness::{
     Spec, Violation,
     guest::{CONFIGURATION, Machine},
 };
-
-use super::{Instance, restart_count::exhausted, shell::Shell};
-use crate::{
-    host::executable::CommandLine,
+use sim_image::host::executable::CommandLine;
+use sim_linux::{
     launch::{
         recipe::{Readiness, Recipe},
         service::DeclaredPorts,
     },
     supervision::{Exit, Step},
 };
+
+use super::{Instance, restart_count::exhausted, shell::Shell};
 
 /// How often a node polls whether another has announced the end of the set-up, and the least time for which it does.
 const SET_UP_POLL: Duration = Duration::from_millis(100);

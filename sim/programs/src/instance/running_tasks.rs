@@ -10,6 +10,8 @@ use harness::{
     guest::{Instruction, TaskId},
     workload::Requests,
 };
+use sim_history::operations::{Call, OwnOperations, OwnRequest};
+use sim_linux::{launch::node_command::NodeCommand, supervision::Exit};
 
 use super::{
     driver::{Answer, Driver, Route},
@@ -17,12 +19,7 @@ use super::{
     shell::Shell,
     task::{ACTION, TaskBody},
 };
-use crate::{
-    launch::node_command::NodeCommand,
-    operations::{Call, OwnOperations, OwnRequest},
-    protocol::Decoded,
-    supervision::Exit,
-};
+use crate::protocol::Decoded;
 
 enum Progress {
     /// With the uptime at which it is killed, if it has a timeout of its own.

@@ -10,9 +10,9 @@ use std::{
 };
 
 use harness::NodeId;
+use sim_linux::{launch::service::DeclaredPorts, supervision::Step};
 
 use super::shell::Shell;
-use crate::{launch::service::DeclaredPorts, supervision::Step};
 
 /// The system calls within one [`WINDOW`] that count as work. An interpreter needs more to start, and the timers of an idle
 /// runtime need far fewer.

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use harness::Violation;
+use sim_linux::{launch::node_command::NodeCommand, supervision::Exit};
 
 use super::shell::Shell;
-use crate::{launch::node_command::NodeCommand, supervision::Exit};
 
 /// The pause before the first attempt, in which a service without a health check can restart and reconnect.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);

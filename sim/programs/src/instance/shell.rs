@@ -6,9 +6,8 @@ use harness::{
     Violation,
     guest::{CONFIGURATION, Machine},
 };
-
-use crate::{
-    host::executable::CommandLine,
+use sim_image::host::executable::CommandLine;
+use sim_linux::{
     launch::{node_command::NodeCommand, recipe::Recipe, service::Hook, target::Supervisor},
     supervision::Exit,
 };

@@ -4,8 +4,7 @@ use harness::{
     Violation,
     guest::{CONFIGURATION, Machine},
 };
-
-use crate::{
+use sim_linux::{
     launch::target::Supervisor,
     supervision::{
         Step,

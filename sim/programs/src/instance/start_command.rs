@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use harness::Violation;
+use sim_image::host::executable::CommandLine;
+use sim_linux::{launch::node_command::NodeCommand, supervision::Exit};
 
 use super::shell::Shell;
-use crate::{host::executable::CommandLine, launch::node_command::NodeCommand, supervision::Exit};
 
 /// The least pause between two attempts. It grows with the uptime, because each starts a process.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(50);

@@ -4,16 +4,14 @@ use std::{fmt, panic::RefUnwindSafe, sync::Arc, time::Duration};
 
 use harness::{
     guest::{Task, TaskKind, TestStage},
+    low_level::text::excerpt,
     workload::Requests,
 };
+use sim_history::operations::{OwnOperations, Signature};
+use sim_image::host::executable::{CommandLine, FileSystem};
 
 use super::driver::Codec;
-use crate::{
-    host::executable::{CommandLine, FileSystem},
-    operations::{OwnOperations, Signature},
-    protocol::{HttpBuilder, HttpRequest, Protocol, RespBuilder, TemplateError},
-    text::excerpt,
-};
+use crate::protocol::{HttpBuilder, HttpRequest, Protocol, RespBuilder, TemplateError};
 
 /// The one operation of an action that is a request.
 pub(crate) const ACTION: Signature = Signature { name: "action", arguments: &[], is_own: true };

@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use harness::guest::{TaskKind, TestStage};
+use sim_image::{container::Container, host::directory_copy::mode_of};
 
 use super::task::Definition;
-use crate::{host::directory_copy::mode_of, image::container::Container};
 
 /// The prefixes of the files in a directory of test commands.
 const STAGES: [(&str, TestStage); 7] = [

@@ -3,18 +3,15 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use harness::{RequestId, Spec, Violation, workload::Requests};
+use sim_history::operations::NamedWorkload;
+use sim_image::host::executable::CommandLine;
+use sim_linux::{launch::node_command::NodeCommand, supervision::Exit};
 
 use super::{
     driver::{Answer, Answers},
     shell::Shell,
 };
-use crate::{
-    host::executable::CommandLine,
-    launch::node_command::NodeCommand,
-    operations::NamedWorkload,
-    protocol::{Decoded, Tool},
-    supervision::Exit,
-};
+use crate::protocol::{Decoded, Tool};
 
 /// The maximum number of commands that overlap, if they may.
 const MAX_CONCURRENT: usize = 8;

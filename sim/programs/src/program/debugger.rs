@@ -3,8 +3,7 @@
 use std::any::Any;
 
 use harness::guest::DebugSession;
-
-use crate::{
+use sim_linux::{
     launch::target::{Recording, debug},
     supervision::debugging::{DebugRequest, StoryLine},
 };

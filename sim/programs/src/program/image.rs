@@ -2,17 +2,16 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::Program;
-use crate::{
+use sim_image::{
+    Image,
+    config::HealthCheck,
+    container::{Container, Mount, Settings, Source},
     host::executable::FileSystem,
-    image::{
-        Image,
-        config::HealthCheck,
-        container::{Container, Mount, Settings, Source},
-        source::Sources,
-    },
-    launch::{container::Health, recipe::Readiness},
+    source::Sources,
 };
+use sim_linux::launch::{container::Health, recipe::Readiness};
+
+use super::Program;
 
 /// Images.
 impl Program {

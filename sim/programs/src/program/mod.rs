@@ -18,20 +18,20 @@ use harness::{
     low_level::text::one_line,
 };
 use serde::Deserialize;
-
-use crate::{
+use sim_image::{
+    container::Settings,
     host::{aliases::Aliases, directory_copy::DirectoryCopy, executable::CommandLine},
-    image::container::Settings,
-    instance::{
-        Instance,
-        task::{Action, Check, Definition},
-        test_commands,
-    },
-    launch::{
-        program_log::OVERLAP_BYTES,
-        recipe::{Contents, Readiness, Recipe},
-        target::check_debugger,
-    },
+};
+use sim_linux::launch::{
+    program_log::OVERLAP_BYTES,
+    recipe::{Contents, Readiness, Recipe},
+    target::check_debugger,
+};
+
+use crate::instance::{
+    Instance,
+    task::{Action, Check, Definition},
+    test_commands,
 };
 
 /// The node type of a role that runs a program, and serves the requests of `S`.

@@ -2,8 +2,7 @@
 
 use etherparse::PacketBuilder;
 use harness::guest::{CapturedPacket, PacketKind};
-
-use crate::supervision::address_of;
+use sim_linux::supervision::address_of;
 
 /// The fields of the file's header: the mark of microseconds, version 2.4, two unused ones, the longest packet and `LINKTYPE_RAW`.
 const FILE_HEADER: [u32; 6] = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 65_535, 101];

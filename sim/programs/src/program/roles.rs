@@ -7,20 +7,21 @@ use harness::{
     guest::{Duties, ProgramTraits, Vocabulary},
     workload::Requests,
 };
-
+use sim_history::operations::{NamedWorkload, vocabulary::JsonVocabulary};
+use sim_image::host::executable::Executable;
+use sim_linux::launch::{
+    assertions::Catalog, recipe::Readiness, setup::Disks, target::UNSUPPORTED,
+};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Program, ProgramNode, Restart};
 use crate::{
-    host::executable::Executable,
     instance::{
         RoleProgram,
         driver::Route,
         entrance::Entrance,
         task::{Definition, TaskBody, with_test_timeout},
     },
-    launch::{assertions::Catalog, recipe::Readiness, setup::Disks, target::UNSUPPORTED},
-    operations::{NamedWorkload, vocabulary::JsonVocabulary},
     protocol::{Exchange, Protocol, Tool},
     web::{
         exploration::Exploration,

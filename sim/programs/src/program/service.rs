@@ -2,10 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use sim_linux::{launch::service::ServiceRules, supervision::names::NameTable};
+
 use super::Program;
-use crate::{
-    instance::task::Definition, launch::service::ServiceRules, supervision::names::NameTable,
-};
+use crate::instance::task::Definition;
 
 impl Program {
     /// Gives the further nodes of its role programs of their own. They have its tasks.

@@ -1,10 +1,9 @@
 //! The encoding of a generated value for the place that it goes into.
 
 use data_encoding::BASE64;
+use harness::low_level::text::unknown;
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-
-use crate::text::unknown;
 
 /// All but the unreserved characters of RFC 3986.
 const URL_ESCAPES: &AsciiSet =

@@ -3,19 +3,19 @@
 use std::{collections::BTreeMap, marker::PhantomData};
 
 use data_encoding::BASE64;
+use harness::low_level::text::excerpt;
 use serde_json::Value;
+use sim_history::operations::{Call, NamedWorkload, Signature};
+use sim_linux::launch::placeholders::literal;
 
 use super::{
     encoding::Place,
-    http_reply::{self, Ending, Reply},
+    http_reply::{
+        Ending, Reply, {self},
+    },
     interface::{Decoded, Exchange, Protocol},
     outcome::success,
     template::{Template, TemplateError, parse_each},
-};
-use crate::{
-    launch::placeholders::literal,
-    operations::{Call, NamedWorkload, Signature},
-    text::excerpt,
 };
 
 /// The HTTP request of an operation, and where its reply has the result.

@@ -2,8 +2,7 @@
 
 use harness::workload::Workload;
 use serde_json::Value;
-
-use crate::operations::Call;
+use sim_history::operations::Call;
 
 /// The translation between a workload's requests and a program's bytes.
 ///

@@ -2,20 +2,18 @@
 
 use std::marker::PhantomData;
 
+use harness::low_level::text::excerpt;
 use serde_json::{Map, Value};
+use sim_history::operations::{Call, NamedWorkload};
 
 use super::{
     interface::{Decoded, Exchange, Protocol},
     outcome::success,
 };
-use crate::{
-    operations::{Call, NamedWorkload},
-    text::excerpt,
-};
 
 /// JSON lines for the workload `W`.
 ///
-/// A request is its [`Call`](crate::operations::Call). The outcome is `{"ok": RESULT}`, `{"failed": "reason"}` if the request
+/// A request is its [`Call`](sim_history::operations::Call). The outcome is `{"ok": RESULT}`, `{"failed": "reason"}` if the request
 /// had no effect, or any other object, such as `{"unknown": "reason"}`, if it may have had one.
 /// `{"violation": "evidence", "property": "name"}` fails the run.
 #[derive_where::derive_where(Clone, Debug)]

@@ -1,9 +1,9 @@
 //! The last step of decoding, which the protocols of named workloads share.
 
 use serde_json::Value;
+use sim_history::operations::NamedWorkload;
 
 use super::interface::{Decoded, Exchange};
-use crate::operations::NamedWorkload;
 
 /// Returns the meaning of a success with this result. A result of the wrong type is invalid.
 pub(super) fn success<W: NamedWorkload>(

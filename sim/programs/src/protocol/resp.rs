@@ -2,18 +2,18 @@
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
+use harness::low_level::text::excerpt;
 use serde_json::Value;
+use sim_history::operations::{Call, NamedWorkload, Signature};
 
 use super::{
     encoding::Place,
     interface::{Decoded, Exchange, Protocol, Redirection},
     outcome::success,
-    resp_reply::{self, ParseError, Reply},
+    resp_reply::{
+        ParseError, Reply, {self},
+    },
     template::{Template, TemplateError, parse_each},
-};
-use crate::{
-    operations::{Call, NamedWorkload, Signature},
-    text::excerpt,
 };
 
 /// The commands of a [`Resp`].

@@ -4,13 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use harness::low_level::text::unknown;
 use serde_json::Value;
+use sim_history::operations::{Call, Signature};
 
 use super::encoding::{Encoding, Place};
-use crate::{
-    operations::{Call, Signature},
-    text::unknown,
-};
 
 /// The reason why the templates of a protocol do not fit its workload.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

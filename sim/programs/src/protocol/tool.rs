@@ -2,20 +2,17 @@
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
+use harness::low_level::text::excerpt;
 use serde_json::Value;
+use sim_history::operations::{NamedWorkload, Signature};
+use sim_image::host::executable::{CommandLine, FileSystem};
+use sim_linux::{launch::placeholders::literal, supervision::Exit};
 
 use super::{
     encoding::Place,
     interface::{Decoded, Exchange},
     outcome::success,
     template::{Template, TemplateError, parse_each},
-};
-use crate::{
-    host::executable::{CommandLine, FileSystem},
-    launch::placeholders::literal,
-    operations::{NamedWorkload, Signature},
-    supervision::Exit,
-    text::excerpt,
 };
 
 /// The programs that run the text after their `-c`.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
+use sim_history::operations::Call;
 
 use super::{
     endpoint::{Address, Resource, Template},
     values::values_in,
 };
-use crate::{operations::Call, protocol::http_reply::Reply};
+use crate::protocol::http_reply::Reply;
 
 pub(super) const UNAUTHORIZED: u16 = 401;
 pub(super) const FORBIDDEN: u16 = 403;
@@ -141,5 +142,5 @@ pub(super) fn id_in(reply: &Reply, source: &str) -> Option<String> {
 pub(super) fn describe(reply: &Reply) -> String {
     let body = reply.body.trim_ascii();
     let text = if body.starts_with(b"<") { &[] } else { body };
-    format!("{} {}", reply.status, crate::text::excerpt(text)).trim_end().to_owned()
+    format!("{} {}", reply.status, harness::low_level::text::excerpt(text)).trim_end().to_owned()
 }

@@ -21,7 +21,9 @@ use harness::{
 };
 
 use super::endpoint::Address;
-use crate::protocol::http_reply::{self, Ending, Reply};
+use crate::protocol::http_reply::{
+    Ending, Reply, {self},
+};
 
 /// A longer reply is cut off. It holds the OpenAPI document of a large service.
 const MAX_REPLY_MEBIBYTES: usize = 4;

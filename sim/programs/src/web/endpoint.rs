@@ -2,14 +2,12 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use harness::low_level::text::excerpt;
 use serde::{Deserialize, Serialize};
+use sim_history::operations::{Call, Signature};
+use sim_linux::launch::placeholders::literal;
 
-use crate::{
-    launch::placeholders::literal,
-    operations::{Call, Signature},
-    protocol::HttpRequest,
-    text::excerpt,
-};
+use crate::protocol::HttpRequest;
 
 /// Each page is a final read of every run, and each resource takes a share of the load.
 pub(super) const MAX_PAGES: usize = 16;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use serde_json::Value;
+use sim_history::operations::Call;
 
 use super::{
     api::{Api, FORBIDDEN, NOT_FOUND, UNAUTHORIZED, describe},
@@ -15,7 +16,7 @@ use super::{
     endpoint::{Template, has_placeholder},
     values,
 };
-use crate::{operations::Call, protocol::http_reply::Reply};
+use crate::protocol::http_reply::Reply;
 
 /// The usual names of a token, which may also be in an object `data` or `user`.
 const TOKEN_NAMES: [&str; 6] =

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, fmt};
 
 use harness::low_level::text::one_line;
 use serde::{Deserialize, Serialize};
+use sim_history::operations::Call;
 
 use super::endpoint::Address;
-use crate::operations::Call;
 
 /// The values of a list that a story shows.
 const MAX_SHOWN_VALUES: usize = 6;

@@ -2,6 +2,8 @@
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
+use sim_history::operations::Call;
+
 use super::{
     api::Api,
     client::Client,
@@ -11,7 +13,7 @@ use super::{
     stock::Stock,
     visit::{Outcome, Visit},
 };
-use crate::{operations::Call, protocol::Decoded};
+use crate::protocol::Decoded;
 
 const UNKNOWN_REQUEST: &str = "the test has no such request";
 

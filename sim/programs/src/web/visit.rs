@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use sim_history::operations::Call;
+
 use super::{
     api::{Api, TOO_MANY_REQUESTS, describe},
     client::{Client, NoReply},
@@ -9,10 +11,7 @@ use super::{
     login::User,
     requests::WebResponse,
 };
-use crate::{
-    operations::Call,
-    protocol::{Decoded, http_reply::Reply},
-};
+use crate::protocol::{Decoded, http_reply::Reply};
 
 pub(super) type Outcome = Decoded<WebResponse>;
 

@@ -8,6 +8,7 @@ use harness::{
     low_level::history::RecordedOperation,
     workload::{Anomaly, OperationOf, Workload},
 };
+use sim_history::operations::vocabulary::JsonVocabulary;
 
 use super::{
     api::{Api, Pair},
@@ -15,7 +16,6 @@ use super::{
     requests::{Collection, WebRequest, WebResponse},
     values::value_of,
 };
-use crate::operations::vocabulary::JsonVocabulary;
 
 /// The shares of a load with pairs, in percent. Creates lead, since each is a chance to lose something. Deletes are few, since
 /// they destroy that evidence. The rest gets pages.

@@ -24,9 +24,9 @@ fn shell_scripts_pass_shellcheck() {
         "../fuzz/benchmark.sh",
         "../sim/programs/examples/shell/audit.sh",
         "../sim/programs/examples/shell/save.sh",
-        "../sim/programs/src/exec/runner/hook.sh",
-        "../sim/programs/src/exec/runner/junit/build.sh",
-        "../sim/programs/src/exec/runner/driver.bash",
+        "../sim/flaky/src/exec/runner/hook.sh",
+        "../sim/flaky/src/exec/runner/junit/build.sh",
+        "../sim/flaky/src/exec/runner/driver.bash",
         "../tests/tests/servers/clusters/mini-redis.sh",
         "../tests/verify/only-package.sh",
     ]

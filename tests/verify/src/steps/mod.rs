@@ -269,7 +269,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
     let third_party = format!(
         "{OPTIMIZED} --test servers --test programs -- --ignored long_ --skip found_bugs:: --skip ::long_runner_"
     );
-    let package = "package --quiet --allow-dirty -p harness -p hooks -p programs";
+    let package = "package --quiet --allow-dirty -p harness -p hooks -p programs -p sim-flaky -p sim-history -p sim-image -p sim-linux";
 
     vec![
         simulation_tests(graph, "sweep-levels", &SWEEP_TESTS.join(" "))

@@ -7,20 +7,22 @@ use std::{
     process::Command,
 };
 
-use harness::low_level::text::{one_line, print_stderr};
+use harness::low_level::text::{excerpt, one_line, print_stderr};
 use serde::Deserialize;
 use serde_json::Value;
+use sim_image::{
+    config::nullable,
+    host::tool::{
+        ToolError, {self},
+    },
+    text::{file_name, shell_word},
+};
 
 use super::{
     keys,
     messages::unknown_service,
     mount_keys::{FileMount, FileSource, VolumeMount},
     variables,
-};
-use crate::{
-    host::tool::{self, ToolError},
-    image::config::nullable,
-    text::{excerpt, file_name, shell_word},
 };
 
 /// The commands under which Compose is installed.

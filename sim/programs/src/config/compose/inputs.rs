@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::{config::schema::File, image::source::Sources};
+use sim_image::source::Sources;
+
+use crate::config::schema::File;
 
 /// The files of the test that decide its roles.
 pub(in crate::config) struct Inputs<'a> {

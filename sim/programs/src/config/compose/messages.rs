@@ -1,6 +1,6 @@
 //! The parts of an error that name a service.
 
-use crate::text::{excerpt, unknown};
+use harness::low_level::text::{excerpt, unknown};
 
 pub(super) fn of_service(name: &str, cause: &str) -> String {
     format!("the service {}: {cause}", excerpt(name.as_bytes()))

@@ -19,6 +19,8 @@ mod volumes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use sim_linux::supervision::names::NameTable;
+
 use self::{
     document::Document,
     messages::{of_service, unknown_service},
@@ -28,7 +30,6 @@ use self::{
     volumes::Volumes,
 };
 pub(super) use self::{inputs::Inputs, replicas::ServiceRole};
-use crate::supervision::names::NameTable;
 
 /// The maximum number of containers, which is that of a run's hosts.
 pub(super) const MAX_CONTAINERS: u32 = 100;

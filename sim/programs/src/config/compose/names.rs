@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use harness::low_level::text::excerpt;
+use sim_linux::supervision::names::{HostNames, NameTable};
+
 use super::{
     document::{Document, Service},
     messages::of_service,
-};
-use crate::{
-    supervision::names::{HostNames, NameTable},
-    text::excerpt,
 };
 
 /// The maximum length of a host's name in DNS, and that of the one that it calls itself.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::text::file_name;
+use sim_image::text::file_name;
 
 /// The files that Compose reads without `-f`, and their overrides, of which it takes the first that exists.
 const DEFAULT_NAMES: [&str; 4] =

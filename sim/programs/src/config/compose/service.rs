@@ -2,25 +2,24 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use harness::low_level::text::excerpt;
+use sim_image::{
+    Image,
+    config::{HealthCheck, wrong_platform},
+    container::Settings,
+    host::executable::CommandLine,
+};
+use sim_linux::launch::{
+    placeholders::literal,
+    service::{DeclaredPorts, Hook, ServiceRules},
+};
+
 use super::{
     document::{Condition, Document, HealthKeys, HookKeys, Service},
     inputs::Inputs,
     names::hosts_of,
 };
-use crate::{
-    host::executable::CommandLine,
-    image::{
-        Image,
-        config::{HealthCheck, wrong_platform},
-        container::Settings,
-    },
-    launch::{
-        placeholders::literal,
-        service::{DeclaredPorts, Hook, ServiceRules},
-    },
-    program::{Program, Restart},
-    text::excerpt,
-};
+use crate::program::{Program, Restart};
 
 const MAX_GRACE_PERIOD: Duration = Duration::from_secs(600);
 /// The maximum number of hooks, which is that of the other commands of a role.

@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use harness::low_level::text::{excerpt, unknown};
+
 use super::{messages::of_service, service::Member};
-use crate::{
-    config::schema::File,
-    instance::test_commands::is_test_command,
-    text::{excerpt, unknown},
-};
+use crate::{config::schema::File, instance::test_commands::is_test_command};
 
 const SDK_DIRECTORY: &str = "/opt/antithesis";
 const TEMPLATES: &str = "/opt/antithesis/test/v1";

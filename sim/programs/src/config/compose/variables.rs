@@ -6,18 +6,20 @@
 use std::{
     collections::BTreeMap,
     env,
-    io::{self, Seek as _},
+    io::{
+        Seek as _, {self},
+    },
     process::Command,
 };
 
+use harness::low_level::text::excerpt;
 use serde::Deserialize;
 use serde_json::json;
+use sim_image::host::tool::{
+    ToolError, {self},
+};
 
 use super::mount_keys::FileSource;
-use crate::{
-    host::tool::{self, ToolError},
-    text::excerpt,
-};
 
 #[derive(Deserialize)]
 struct Output {

@@ -12,15 +12,17 @@ use std::{
     sync::Arc,
 };
 
+use harness::low_level::text::excerpt;
+use sim_image::{
+    container::{Access, Mount, SharedVolume, Source},
+    text::file_name,
+};
+
 use super::{
     document::Document,
     messages::of_service,
     mount_keys::{FileMount, FileSource, MountKind, VolumeMount},
     service::Member,
-};
-use crate::{
-    image::container::{Access, Mount, SharedVolume, Source},
-    text::{excerpt, file_name},
 };
 
 const MAX_SECRET_MEBIBYTES: u64 = 1;

@@ -2,8 +2,9 @@
 
 use std::{cell::Cell, sync::Mutex, time::Duration};
 
+use sim_history::operations::Call;
+
 use crate::{
-    operations::Call,
     protocol::http_reply::Reply,
     web::{
         api::{Api, TOO_MANY_REQUESTS},

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use harness::low_level::text::excerpt;
+use sim_history::operations::Call;
+
 use super::explorer::{Explorer, RETRY_DELAY};
 use crate::{
-    operations::Call,
     protocol::http_reply::Reply,
-    text::excerpt,
     web::{
         api::{NOT_FOUND, Page, TOO_MANY_REQUESTS, describe},
         endpoint::{Endpoint, MAX_PAGES, Template},

@@ -5,17 +5,19 @@
 
 use std::time::Duration;
 
+use harness::low_level::text::excerpt;
 use serde_json::Value;
 
 use super::explorer::Explorer;
 use crate::{
     protocol::http_reply::Reply,
-    text::excerpt,
     web::{
         api::{Item, LOCATION, Pair, TRIED_ITEMS, describe, id_in, is_acknowledgment},
         endpoint::{Resource, Template, has_placeholder},
         openapi::{Candidate, Suggestions},
-        values::{self, values_in},
+        values::{
+            values_in, {self},
+        },
     },
 };
 

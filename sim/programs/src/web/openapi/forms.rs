@@ -7,9 +7,10 @@ use quick_xml::{
     events::{BytesStart, Event},
 };
 use serde_json::{Map, Value, json};
+use sim_linux::launch::placeholders::literal;
 
 use super::{bodies::FORM, document::Document, suggestions::Suggestions};
-use crate::{launch::placeholders::literal, web::links};
+use crate::web::links;
 
 /// A page with a form in each row has many that are alike.
 const MAX_FORMS: usize = 4;

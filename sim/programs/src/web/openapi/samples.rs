@@ -2,9 +2,9 @@
 
 use openapiv3::{AnySchema, ReferenceOr, Schema, SchemaKind, Type};
 use serde_json::{Map, Value, json};
+use sim_linux::launch::placeholders::literal;
 
 use super::document::Document;
-use crate::launch::placeholders::literal;
 
 /// These end a cyclic schema, and one whose references multiply.
 const MAX_DEPTH: usize = 8;

@@ -7,9 +7,8 @@ mod leaves;
 
 use std::collections::BTreeSet;
 
+use harness::low_level::text::excerpt;
 use serde_json::Value;
-
-use crate::text::excerpt;
 
 const SERVICE: &str = "services.*.";
 

@@ -1,0 +1,187 @@
+//! The progress and the verdict of a search.
+
+use std::{ops::RangeInclusive, time::Instant};
+
+use harness::{
+    Conclusion, Date,
+    interrupt::{
+        Signal, {self},
+    },
+    low_level::text::count,
+};
+use sim_linux::supervision::Event;
+
+use super::{
+    arguments::Exec,
+    failure::{Report, command_with, search_flags, seed_flags},
+    printer::{BROKEN_PIPE, Printer, remark},
+    verdict::Verdict,
+};
+use crate::exec::{
+    Ending, Output,
+    debugging::RecordedRun,
+    input::RecordedInput,
+    job::Observation,
+    parallel::job_count,
+    schedule::{DEFAULT_MAX_DELAY, Schedule},
+    search::{Failure, Observer, Outcome, Record, Search},
+    suite::Suite,
+};
+
+struct Progress {
+    printer: Printer,
+    started: Instant,
+}
+
+impl Observer for Progress {
+    fn begin_run(&mut self, passed: u64) {
+        self.printer.progress(|| {
+            let seconds = self.started.elapsed().as_secs();
+            format!("{} so far, in {seconds} s", count(passed, "seed"))
+        });
+    }
+
+    fn event(&mut self, event: Event) -> Result<(), Ending> {
+        self.printer.pass_on(event)
+    }
+
+    fn end_run(&mut self, output: &Output) {
+        self.printer.end_run(output);
+    }
+}
+
+pub(super) fn seeds_of(arguments: &Exec) -> Result<RangeInclusive<u64>, String> {
+    let first = arguments.seed.unwrap_or(0);
+    let last = match arguments.seeds {
+        Some(seeds) => first.checked_add(seeds - 1).ok_or("the last seed must be below 2^64")?,
+        None => u64::MAX,
+    };
+    Ok(first..=last)
+}
+
+/// Runs seeds until one fails.
+pub(super) fn search(
+    arguments: &Exec,
+    suite: &Suite,
+    seeds: RangeInclusive<u64>,
+    date: Date,
+) -> Result<Verdict, String> {
+    let _signals = interrupt::catch_signals();
+    let search = Search {
+        date,
+        max_delay: arguments.max_delay.unwrap_or(DEFAULT_MAX_DELAY),
+        time: arguments.time,
+        // A seed that runs ahead of a failure would leave its cores too.
+        jobs: job_count(arguments.jobs.or(arguments.cores.as_ref().map(|_| 1))),
+        goes_on_after_failure: suite.goes_on_after_failure,
+        observation: Observation {
+            traces: arguments.calls,
+            core_directory: arguments.cores.clone(),
+            ..Observation::default()
+        },
+        input: RecordedInput::default(),
+    };
+    let printer = Printer::new(arguments.verbose, arguments.calls);
+    let record =
+        search.run(&suite.programs, seeds, &mut Progress { printer, started: Instant::now() })?;
+
+    Ok(match &record.outcome {
+        Outcome::Passed => {
+            report_pass(suite, &record);
+            Verdict::of(Conclusion::Passed)
+        }
+        Outcome::Failed(failure) => judge(arguments, suite, &search, failure, record.passed == 0)?,
+        Outcome::Stopped { seed, ending } => {
+            if *ending != BROKEN_PIPE {
+                remark(&format!("seed {seed} failed: {ending}"));
+            }
+            Verdict::of_ending(suite, ending)
+        }
+        Outcome::Interrupted(signal) => {
+            report_interruption(arguments, date, &record, *signal);
+            Verdict::of(Conclusion::Interrupted(*signal))
+        }
+    })
+}
+
+/// Reports a seed that has not passed, and shrinks it if it is a finding. `is_first` is whether no seed has passed before.
+fn judge(
+    arguments: &Exec,
+    suite: &Suite,
+    search: &Search,
+    failure: &Failure,
+    is_first: bool,
+) -> Result<Verdict, String> {
+    let Failure { run, identity, refusals, .. } = failure;
+    let ending = &run.output.ending;
+
+    // After a pass, the seed's order must be the cause even of such an ending. With `-x`, pytest-xdist reports a failed test as an
+    // interruption.
+    let may_lack_verdict = is_first && !identity.names_failure();
+    if let Some(cause) = suite.obstacle(ending).filter(|_| may_lack_verdict) {
+        remark(&format!("no verdict: {cause}"));
+        return Ok(Verdict::of_ending(suite, ending));
+    }
+
+    let mut verdict = Verdict::of_failure(suite, ending, identity, refusals);
+    let may_always_fail = is_first && suite.runner.is_some();
+    let report = Report { arguments, search, failure, may_always_fail };
+    if identity.limit.is_some() {
+        report.print_repetition();
+        return Ok(verdict);
+    }
+
+    let shrunk = report.print();
+    if arguments.debugger.is_wanted() {
+        verdict.recorded = record_failure(search, failure, shrunk)?;
+    }
+    Ok(verdict)
+}
+
+/// Records a failure for the debugger, with the stalls to which it has shrunk, or else those of its seed. A signal cancels that.
+fn record_failure(
+    search: &Search,
+    failure: &Failure,
+    shrunk: Option<Schedule>,
+) -> Result<Option<RecordedRun>, String> {
+    if interrupt::received().is_some() {
+        return Ok(None);
+    }
+
+    let seed = failure.run.output.seed;
+    let schedule = shrunk.unwrap_or_else(|| Schedule::of_seed(seed, search.date, search.max_delay));
+    match failure.record(&schedule, &search.input) {
+        _ if interrupt::received().is_some() => Ok(None),
+        None => Err(format!(
+            "the failure of seed {seed} has not repeated in the run for the debugger; if a file of the host has just changed, try again"
+        )),
+        recorded => Ok(recorded),
+    }
+}
+
+fn report_pass(suite: &Suite, record: &Record) {
+    if suite.programs.len() > 1 {
+        let all = count(suite.programs.len(), "test program");
+        remark(&format!("tests have run in {} of {all}", record.programs.len()));
+    }
+    remark(&format!("threads have stalled at {}", count(record.places.len(), "place")));
+    remark(&format!("{} passed", count(record.passed, "seed")));
+}
+
+/// Prints the results so far, and the command that runs the seeds and the time that are left.
+fn report_interruption(arguments: &Exec, date: Date, record: &Record, signal: Signal) {
+    let Exec { seed, seeds, time, only, .. } = arguments;
+    let mut flags = seed_flags(seed.unwrap_or(0) + record.passed, date);
+    flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - record.passed)));
+    flags.extend(time.map(|limit| {
+        format!(" --time {}s", limit.saturating_sub(record.started.elapsed()).as_secs().max(1))
+    }));
+    flags += &search_flags(arguments);
+
+    remark(&format!("threads have stalled at {}", count(record.places.len(), "place")));
+    remark(&format!(
+        "interrupted by {signal} after {} passed, so there is no verdict",
+        count(record.passed, "seed")
+    ));
+    remark(&format!("continue with: {}", command_with(arguments, only.as_deref(), &flags)));
+}

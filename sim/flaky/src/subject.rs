@@ -1,0 +1,111 @@
+//! The programs that a search runs, with the abilities of their runners.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use harness::low_level::text::excerpt;
+use sim_image::text::shell_word;
+
+use super::record::WHOLE;
+use crate::exec::{
+    program::Program,
+    runner::interface::{Abilities, Instrumentation, Selection, Tests},
+    target::Target,
+};
+
+/// The simulated time within which a test must end by default. A hang that polls costs real time in proportion.
+const DEFAULT_TEST_TIMEOUT: Duration = Duration::from_secs(300);
+
+pub(super) struct Subject {
+    pub(super) program: Program,
+    pub(super) abilities: Abilities,
+    /// Whether its runner reports single tests. Otherwise it counts as one.
+    pub(super) has_single_tests: bool,
+    /// The simulated time that it may spend without the begin or the end of a test.
+    pub(super) timeout: Duration,
+    /// By test, those that the project declares to precede it.
+    predecessors: BTreeMap<String, BTreeSet<String>>,
+    /// The text before the name of each of its tests, and the name of the one that stands for all of it.
+    prefix: String,
+    whole_name: String,
+}
+
+impl Subject {
+    pub(super) fn new(program: Program, target: &Target, is_only: bool) -> Self {
+        let runner = program.runner.as_ref().expect("a search has a fallback");
+        let has_single_tests =
+            runner.instrument(&program.invocation, &Selection::default()).is_some();
+        let abilities = if has_single_tests {
+            runner.abilities(&program.invocation)
+        } else {
+            Abilities::default()
+        };
+
+        let label = program.label.clone().filter(|label| label != ".");
+        let prefix = label
+            .as_ref()
+            .filter(|_| !is_only)
+            .map(|label| format!("{label}::"))
+            .unwrap_or_default();
+        let whole_name = match label {
+            _ if has_single_tests => format!("{prefix}{WHOLE}"),
+            Some(label) => label,
+            None => excerpt(command_text(target).as_bytes()),
+        };
+
+        let default_timeout =
+            if abilities.reports_begin { DEFAULT_TEST_TIMEOUT } else { program.job.timeout };
+        Self {
+            abilities,
+            has_single_tests,
+            timeout: target.timeout().unwrap_or(default_timeout),
+            predecessors: BTreeMap::new(),
+            prefix,
+            whole_name,
+            program,
+        }
+    }
+
+    /// Takes tests, each with one that must run before it.
+    pub(super) fn declare_order(&mut self, pairs: &[(String, String)]) {
+        for (test, predecessor) in pairs {
+            self.predecessors.entry(test.clone()).or_default().insert(predecessor.clone());
+        }
+    }
+
+    /// Adds to a selection the tests that are declared to run before its own.
+    pub(super) fn with_predecessors(&self, selection: &Selection) -> Selection {
+        let Tests::Only(selected) = &selection.tests else { return selection.clone() };
+        let mut seen: BTreeSet<_> = selected.iter().collect();
+        let mut pending: Vec<_> = selected.iter().collect();
+        let mut added = Vec::new();
+        while let Some(test) = pending.pop() {
+            for predecessor in self.predecessors.get(test).into_iter().flatten() {
+                if seen.insert(predecessor) {
+                    pending.push(predecessor);
+                    added.push(predecessor);
+                }
+            }
+        }
+
+        let tests = added.into_iter().rev().chain(selected).cloned().collect();
+        Selection { tests: Tests::Only(tests), ..selection.clone() }
+    }
+
+    pub(super) fn instrument(&self, selection: &Selection) -> Option<Instrumentation> {
+        let runner = self.program.runner.as_ref()?;
+        runner.instrument(&self.program.invocation, &self.with_predecessors(selection))
+    }
+
+    /// Returns the name of one of its tests in a report.
+    pub(super) fn full_name(&self, test: &str) -> String {
+        if test == WHOLE { self.whole_name.clone() } else { format!("{}{test}", self.prefix) }
+    }
+}
+
+pub(super) fn command_text(target: &Target) -> String {
+    let words = target.command.iter().map(|word| shell_word(word.as_ref()));
+    Vec::from_iter(target.image.clone().into_iter().chain(words)).join(" ")
+}
