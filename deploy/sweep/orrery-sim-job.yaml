@@ -1,4 +1,4 @@
-# One sweep of orrery-sim in 16 shards. See docs/verification/schedulers.md.
+# One sweep of orrery-sim in 16 shards. See docs/orrery-sim/start.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,4 +1,4 @@
-# One sweep of the store in 16 shards. See docs/verification/schedulers.md.
+# One sweep of the store in 16 shards. See docs/orrery-sim/start.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

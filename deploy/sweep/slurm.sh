@@ -1,5 +1,5 @@
 #!/bin/sh
-# One sweep as a Slurm job array, with a shard for each task. See docs/verification/schedulers.md.
+# One sweep as a Slurm job array, with a shard for each task. See docs/orrery-sim/start.md.
 #
 #     sbatch --array=1-16 slurm.sh DIRECTORY orrery-sim run FILE --seeds N
 #     sbatch --array=1-16 slurm.sh DIRECTORY ./sim --seeds N

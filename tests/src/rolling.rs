@@ -1,4 +1,4 @@
-//! Rolling restart under write load, exactly as docs/operating/deploy.md describes: stop a node, start it, wait for
+//! Rolling restart under write load, exactly as docs/store/deploy.md describes: stop a node, start it, wait for
 //! `orrery ring --wait`, and move on to the next. No other signal gates a step.
 
 use std::{

@@ -1,4 +1,4 @@
-//! Orrery's benchmarks: `cargo run --release -p kv --example bench -- NAME`. `docs/performance.md` has the results.
+//! Orrery's benchmarks: `cargo run --release -p kv --example bench -- NAME`. `docs/results/performance.md` has the results.
 //!
 //! The suites start real processes, and the microbenchmarks run in this one. Comparisons alternate between their
 //! subjects and print medians. On a shared machine, only the ratios are meaningful.

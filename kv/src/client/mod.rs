@@ -15,7 +15,7 @@
 //! # Unknown outcomes
 //!
 //! The client may send the next request to another node, so wait before you settle a write. The times are for the nodes'
-//! default settings, and `docs/reference/errors.md` derives them.
+//! default settings, and `docs/store/commands.md` derives them.
 //!
 //! | After | Wait for | Then repeat until it succeeds |
 //! | --- | --- | --- |

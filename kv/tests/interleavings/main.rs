@@ -1,4 +1,4 @@
-//! Loom tests of the state that threads share. `docs/verification/threads.md` describes them.
+//! Loom tests of the state that threads share. `docs/design/verification.md` describes them.
 
 #![cfg(loom)]
 #![allow(clippy::disallowed_types, reason = "the tests' own records must add no interleavings")]

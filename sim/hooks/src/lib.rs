@@ -12,7 +12,7 @@
 //!
 //! Each node then reads its own simulated clocks, and draws from the seed. A node that escapes the simulation, by
 //! changing a real file, opening a real socket or starting a thread, fails the run. The manual is
-//! `docs/testing/libraries.md`.
+//! `docs/harness/guide.md`.
 //!
 //! # How it works
 //!

@@ -42,7 +42,7 @@
 //! | Run one command repeatably | [`exec`] |
 //! | Describe the test in TOML, without Rust | The command `orrery-sim`, which this crate builds |
 //!
-//! The manual is `docs/testing/programs.md`.
+//! The manual is in `docs/orrery-sim`.
 //!
 //! # Limits
 //!

@@ -1,6 +1,6 @@
 //! The named workloads: the harness's workloads, with their requests as named operations and their results as JSON values.
 //!
-//! Templates, client programs and recorded histories share this one vocabulary, which `docs/reference/orrery-sim.md` lists.
+//! Templates, client programs and recorded histories share this one vocabulary, which `docs/orrery-sim/test-file.md` lists.
 
 pub use sim_history::operations::{
     Argument, Bank, Call, ConditionalKeyValue, Counter, DefinitionError, GrowOnlySet, Isolation,

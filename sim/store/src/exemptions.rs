@@ -1,6 +1,6 @@
 //! The exemptions of the checks: the circumstances in which a check passes although its rule may not hold.
 //!
-//! A broad exemption hides bugs, so a sweep counts the runs that take each. `docs/verification/monitors.md` lists them.
+//! A broad exemption hides bugs, so a sweep counts the runs that take each.
 
 use std::cell::Cell;
 

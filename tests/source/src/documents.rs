@@ -10,6 +10,8 @@ use std::{
 const PROGRAMS: [&str; 4] = ["cargo", "orrery", "target/release/orrery", "redis-cli"];
 /// Prefix of the manual's shorthand for running a benchmark: `--example NAME`.
 const EXAMPLE: &str = "--example ";
+/// The list of the store's monitors, which stands beside their code.
+pub const MONITORS: &str = "sim/store/src/invariants/README.md";
 
 /// Returns the root of the repository.
 pub fn root() -> PathBuf {
@@ -21,10 +23,10 @@ pub fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Returns the text of every manual page, keyed by its path from the root: the top-level Markdown files and all under
-/// `docs/`.
+/// Returns the text of every manual page, keyed by its path from the root: the top-level Markdown files, all under
+/// `docs/`, and [`MONITORS`].
 pub fn pages() -> BTreeMap<PathBuf, String> {
-    let mut pages = BTreeMap::new();
+    let mut pages = BTreeMap::from([(PathBuf::from(MONITORS), read(MONITORS))]);
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(root().join(&directory)).expect("a readable directory") {

@@ -95,9 +95,8 @@ fn orrery_sim_page_lists_exactly_the_keys_of_the_schema() {
     let fields = fields.filter(|field| !field.starts_with("fn "));
     let keys = BTreeSet::from_iter(fields.filter_map(|field| Some(field.split_once(':')?.0)));
 
-    let page = ["orrery-sim", "applications", "images"]
-        .map(|name| read(&format!("docs/reference/{name}.md")))
-        .join("\n");
+    let page =
+        ["test-file", "compose"].map(|name| read(&format!("docs/orrery-sim/{name}.md"))).join("\n");
     let tables = page.split("\n\n").filter(|block| block.starts_with("| Key |"));
     let cells = tables.flat_map(str::lines).filter_map(|row| row.split('|').nth(1));
     let spans = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
@@ -108,7 +107,7 @@ fn orrery_sim_page_lists_exactly_the_keys_of_the_schema() {
 
 #[test]
 fn async_page_shows_the_tested_code() {
-    let page = read("docs/testing/async.md");
+    let page = read("docs/harness/async.md");
     let (_, rest) = page.split_once("```rust\n").unwrap();
     let (code, _) = rest.split_once("```").unwrap();
     assert!(read("sim/examples/async/tests/services/tutorial.rs").contains(code));

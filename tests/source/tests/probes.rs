@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
-use source_checks::documents::{read, root};
+use source_checks::documents::{MONITORS, read, root};
 
 use crate::sizes::{Entry, Sources, constants, kv_sources};
 
@@ -180,7 +180,7 @@ fn every_monitor_has_a_planted_bug() {
         names.iter().filter_map(|name| name.split_once('-')?.0.parse::<u32>().ok()),
     );
 
-    let page = read("docs/verification/monitors.md");
+    let page = read(MONITORS);
     let table = page.lines().skip_while(|line| !line.starts_with("| Protocol |")).skip(2);
     let rows = Vec::from_iter(table.take_while(|line| line.starts_with('|')));
     assert!(!rows.is_empty());

@@ -1,5 +1,5 @@
 //! `cargo run --release -p tests --bin rolling -- --rounds 100`: rolling restart soak test. Restarts the nodes of a
-//! cluster one at a time under load, as docs/operating/deploy.md describes, and counts lost writes and rounds that did
+//! cluster one at a time under load, as docs/store/deploy.md describes, and counts lost writes and rounds that did
 //! not settle. Exits with 1 if there are any. Set ORRERY_BIN to test another build.
 
 use std::{

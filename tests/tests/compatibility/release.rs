@@ -61,10 +61,10 @@ fn manual_and_manifests_name_the_previous_release_and_the_current_version() {
     };
     let current = env!("CARGO_PKG_VERSION");
 
-    assert_has("docs/operating/upgrades.md", format!("| {PREVIOUS} |"));
-    assert_has("docs/operating/upgrades.md", format!("| {current} | This tree |"));
+    assert_has("docs/store/upgrades.md", format!("| {PREVIOUS} |"));
+    assert_has("docs/store/upgrades.md", format!("| {current} | This tree |"));
     assert_has("Cargo.toml", format!("path = \"sim/harness\", version = \"{current}\""));
-    assert_has("docs/operating/install.md", format!("orrery:{current}"));
+    assert_has("docs/store/deploy.md", format!("orrery:{current}"));
     assert_has("deploy/docker/Dockerfile", format!("orrery:{current}"));
     assert_has("deploy/kubernetes/base/kustomization.yaml", format!("newTag: {current}"));
 }

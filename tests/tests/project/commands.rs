@@ -1,4 +1,4 @@
-//! Generates `docs/reference/commands.md` from the command table, and checks that the page is current.
+//! Generates the tables of `docs/store/commands.md` from the command table, and checks that they are current.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -7,6 +7,8 @@ use kv::resp::table::{
     spec::{Argument, CommandSpec},
     unsupported::UNSUPPORTED,
 };
+
+const MARKER: &str = "<!-- The rest of this page is generated from the table of commands. -->\n";
 
 /// Formats an argument in the syntax of the Redis documentation.
 fn argument(argument: &Argument) -> String {
@@ -40,10 +42,10 @@ fn line(entry: &CommandSpec) -> String {
     format!("| `{}` | {} |\n", words.join(" ").replace('|', "\\|"), entry.summary)
 }
 
-fn document() -> String {
+fn tables() -> String {
     let mut text = format!(
-        "# Commands\n\nNames, options and replies are those of Redis {REDIS_VERSION}, with [some differences](redis-differences.md).\n\
-         This page is generated from the table in `kv/src/resp/table/commands.rs`, which COMMAND also uses.\n\n\
+        "\n## Supported commands\n\n\
+         Names, options and replies are those of Redis {REDIS_VERSION}, with [some differences](#differences-from-redis).\n\n\
          | Command | Summary |\n| --- | --- |\n"
     );
     for entry in COMMANDS {
@@ -64,12 +66,15 @@ fn document() -> String {
 
 #[test]
 fn commands_page_matches_the_command_table() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/commands.md");
-    let document = document();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/store/commands.md");
+    let page = fs::read_to_string(&path).unwrap();
+    let (introduction, _) = page.split_once(MARKER).expect("the page has its marker");
+    let document = [introduction, MARKER, &tables()].concat();
     if std::env::var_os("RENEW_DOCS").is_some() {
         fs::write(&path, &document).unwrap();
     }
-    let written = fs::read_to_string(path).unwrap_or_default();
+
+    let written = fs::read_to_string(path).unwrap();
     assert!(
         written == document,
         "stale page: run RENEW_DOCS=1 cargo test -p tests --test project commands::"

@@ -30,7 +30,7 @@ fn assert_same_names(actual: &BTreeSet<String>, documented: &BTreeSet<String>, p
 
 #[test]
 fn configuration_page_lists_exactly_the_flags_of_serve() {
-    let path = "docs/reference/configuration.md";
+    let path = "docs/store/configuration.md";
     let (_, help, _) = orrery(&["serve", "--help"]);
     // A description is indented further than its flag, and may begin with the name of another flag.
     let definitions = help.lines().filter_map(|line| line.strip_prefix("      --"));
@@ -41,17 +41,17 @@ fn configuration_page_lists_exactly_the_flags_of_serve() {
 
 #[test]
 fn metrics_page_lists_exactly_the_metrics_of_a_node() {
-    let path = "docs/reference/metrics.md";
+    let path = "docs/store/monitoring.md";
     // The source also has the metrics that a node serves only with TLS or with peers.
     let source = read("kv/src/server/http/metrics.rs");
     let is_name = |text: &&str| text.starts_with("orrery_") || text.starts_with("process_");
     let metrics = source.split('"').filter(is_name).map(String::from).collect();
-    assert_same_names(&metrics, &defined_names(&read(path)), path);
+    assert_same_names(&metrics, &defined_names(section(&read(path), "Metrics")), path);
 }
 
 #[test]
 fn info_page_lists_exactly_the_info_and_ring_fields() {
-    let path = "docs/reference/info.md";
+    let path = "docs/store/monitoring.md";
     let text = read(path);
     // Some fields appear only with a data directory, a peer, a key or an error.
     let cluster = Cluster::start_with_data(2, &[]);

@@ -1,4 +1,4 @@
-//! Unmodified third-party Redis clients, as released in their registries. The tables of `docs/reference/clients.md` are
+//! Unmodified third-party Redis clients, as released in their registries. The tables of `docs/store/clients.md` are
 //! generated from their behavior: `RENEW_DOCS=1 cargo test --test real_clients -- --include-ignored`.
 //!
 //! The clients are installed under `target/`. If that fails, the tests report them as skipped.

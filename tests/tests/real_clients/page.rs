@@ -1,4 +1,4 @@
-//! The generated tables of `docs/reference/clients.md`.
+//! The generated tables of `docs/store/clients.md`.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 static PAGE_LOCK: Mutex<()> = Mutex::new(());
 
 fn path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/clients.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/store/clients.md")
 }
 
 /// Asserts that the page has these rows, for a run that has only some of a table's clients.

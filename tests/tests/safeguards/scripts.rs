@@ -187,7 +187,7 @@ fn time_limit_interrupts_compilation() {
 
 #[test]
 fn manual_errors_report_an_earlier_write_of_the_script() {
-    let page = documents::read("docs/reference/errors.md");
+    let page = documents::read("docs/store/commands.md");
     let codes: Vec<_> = page
         .lines()
         .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` | No |")?.0))

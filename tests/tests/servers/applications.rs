@@ -47,7 +47,7 @@ fn long_tool_loses_an_item() {
 
 /// Returns the tutorial's block of code that contains a text.
 fn documented(text: &str) -> String {
-    let page = read("docs/testing/applications.md");
+    let page = read("docs/orrery-sim/servers.md");
     let block = page.split("```").skip(1).step_by(2).find(|block| block.contains(text)).unwrap();
     block.split_once('\n').unwrap().1.to_owned()
 }

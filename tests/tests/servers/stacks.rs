@@ -52,7 +52,7 @@ fn stack_rabbitmq() {
 
 #[test]
 fn manual_table_of_what_runs_names_the_tests() {
-    let page = read("docs/testing/programs.md");
+    let page = read("docs/results/benchmarks.md");
     let (_, section) = page.split_once("## What runs").unwrap();
     let rows = section.lines().skip_while(|line| !line.starts_with("| ---")).skip(1);
 

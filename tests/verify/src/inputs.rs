@@ -26,28 +26,26 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/store/planted/src", &["tests/src/cargo.rs"]),
     (
         "sim/programs/src",
-        &["sim/programs/examples", "docs/reference/system-calls.md", "fuzz/corpus/readers"],
+        &["sim/programs/examples", "docs/orrery-sim/system-calls.md", "fuzz/corpus/readers"],
     ),
     ("sim/programs/tests/main.rs", &["fuzz/corpus/readers"]),
-    ("sim/programs/tests/front/omissions.rs", &["docs/reference/scenarios.md"]),
+    ("sim/programs/tests/front/omissions.rs", &["docs/orrery-sim/test-file.md"]),
     ("sim/programs/tests/front/races", &["sim/programs/benchmark/races/programs"]),
     (
         "sim/store/tests/all",
         &["deploy/sweep", "fuzz/corpus", "sim/store/bugs", "sim/store/regressions"],
     ),
+    ("tests/source/src", &["sim/store/src/invariants/README.md"]),
     ("tests/src/fuzz/session/tests.rs", &["fuzz/corpus/session"]),
     // It builds this example with each program, for the sake of its features.
     ("tests/src/process.rs", &["kv/examples/client.rs"]),
     ("tests/tests/corpora.rs", &["fuzz/corpus"]),
     (
         "tests/tests/operations",
-        &["deploy", "docs/testing/containers.md", "pyproject.toml", "sim/programs/examples"],
+        &["deploy", "docs/orrery-sim/start.md", "pyproject.toml", "sim/programs/examples"],
     ),
     ("tests/tests/real_clients", &["tests/clients"]),
-    (
-        "tests/tests/servers",
-        &["README.md", "docs/testing/applications.md", "sim/programs/benchmark"],
-    ),
+    ("tests/tests/servers", &["README.md", "docs/orrery-sim/servers.md", "sim/programs/benchmark"]),
     ("tests/tests/verification.rs", &["sim/store/regressions"]),
     (
         "tests/tests/walkthrough.rs",

@@ -152,7 +152,7 @@ fn edit_to_a_page_reruns_only_its_readers() {
 
     let readers = set("source build test-project manual");
     assert_eq!(checkout.run_all_after_editing("ARCHITECTURE.md"), readers);
-    assert_eq!(checkout.run_all_after_editing("docs/guarantees.md"), readers);
+    assert_eq!(checkout.run_all_after_editing("docs/store/guarantees.md"), readers);
 }
 
 #[test]

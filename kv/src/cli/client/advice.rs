@@ -14,7 +14,7 @@ pub enum Attempt {
 }
 
 impl Attempt {
-    /// Returns the outcome of a timeout, and how to settle it. See "After a timeout" in `docs/reference/errors.md`.
+    /// Returns the outcome of a timeout, and how to settle it. See "After a timeout" in `docs/store/commands.md`.
     fn after_timeout(self) -> &'static str {
         match self {
             Self::Get => "nothing was read; retry",

@@ -1,5 +1,5 @@
 //! The state that the server's threads share, if it carries a rule. These types use no runtime, socket or file, so that
-//! loom can explore them. Each method is atomic. `docs/verification/threads.md` lists the rules and their tests.
+//! loom can explore them. Each method is atomic. `kv/tests/interleavings/main.rs` lists the rules and their tests.
 
 pub mod clients;
 pub mod journal;

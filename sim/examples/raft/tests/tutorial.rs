@@ -1,4 +1,4 @@
-//! The code of `docs/testing/tutorial.md`, and tests of what that page says.
+//! The code of `docs/harness/tutorial.md`, and tests of what that page says.
 
 use harness::{
     Input, Io, Model, Node, Sim,
@@ -75,7 +75,7 @@ mod page {
 
     #[test]
     fn manual_shows_the_failure_and_the_pass_after_its_fix() {
-        let page = documents::read("docs/testing/tutorial.md");
+        let page = documents::read("docs/harness/tutorial.md");
 
         let directory = tempfile::tempdir().unwrap();
         let sim = Sim::<Server>::new().nodes(2..=3).directory(directory.path());
@@ -118,7 +118,7 @@ mod page {
 
     #[test]
     fn manual_shows_the_tested_code() {
-        let page = documents::read("docs/testing/tutorial.md");
+        let page = documents::read("docs/harness/tutorial.md");
 
         let sources =
             [include_str!("tutorial.rs"), include_str!("raft.rs"), include_str!("../src/lib.rs")];

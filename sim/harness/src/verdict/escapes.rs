@@ -23,7 +23,7 @@ const READS: &str = "real I/O: read";
 const WRITES: &str = "real I/O: wrote";
 
 const REMEDY: &str =
-    "use `harness::fs` and `harness::net`, or run it as a program (docs/testing/programs.md)";
+    "use `harness::fs` and `harness::net`, or run it as a program (docs/orrery-sim/servers.md)";
 
 fn describe(escape: &Escape) -> String {
     match escape {

@@ -10,7 +10,7 @@ use harness::{Model, Sim, specs::KvRequest};
 use tempfile::tempdir;
 use textbook::{BUGS, Raft};
 
-/// `docs/verification/effectiveness.md` reports this result.
+/// `docs/results/benchmarks.md` reports this result.
 #[test]
 #[ignore = "takes too long for CI; run by `cargo verify --long`"]
 fn campaign_defaults_find_the_planted_bugs() {

@@ -2,7 +2,7 @@
 //!
 //! The run has ended before the session begins, so nothing that the user does can change it. The debugger sees a
 //! [playback](super::platform::playback) of one program. It goes forward by running the recorded turns, and backward by running them again
-//! up to an earlier [moment]. `docs/internals/debugger.md` has the algorithms.
+//! up to an earlier [moment]. `docs/design/linux.md` has an overview.
 //!
 //! | Modules | Contents |
 //! | --- | --- |

@@ -8,7 +8,7 @@ use super::{
     table::sections,
 };
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/system-calls.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/orrery-sim/system-calls.md");
 const MARKER: &str =
     "<!-- The rest of this page is generated from the table of system calls. -->\n";
 

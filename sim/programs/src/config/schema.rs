@@ -1,4 +1,4 @@
-//! The keys of the file. `docs/reference/orrery-sim.md` describes each.
+//! The keys of the file. `docs/orrery-sim/test-file.md` describes each.
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time};
 

@@ -35,7 +35,7 @@ fn manual_shows_the_output_of_a_violation_which_also_writes_a_page() {
     directory.write("history.jsonl", STALE_READ);
 
     let output = directory.run("check history.jsonl --workload key-value").exits_with(1);
-    let documented = documents::read("docs/reference/histories.md");
+    let documented = documents::read("docs/orrery-sim/histories.md");
     assert!(documented.contains(STALE_READ));
     assert!(documented.contains(&output.stdout), "{}", output.stdout);
     assert!(directory.read("history.jsonl.html").contains(r#""relevance":"marked""#));

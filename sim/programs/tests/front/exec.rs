@@ -174,7 +174,7 @@ fn manual_commands_have_their_exit_codes() {
     if !can_run(&["sh", "grep", "true"]) {
         return;
     }
-    for (page, code) in [("docs/testing/exec.md", 1), ("docs/testing/containers.md", 0)] {
+    for (page, code) in [("docs/orrery-sim/flaky.md", 1), ("docs/orrery-sim/start.md", 0)] {
         let text = source_checks::documents::read(page);
         let line = text.lines().find_map(|line| line.strip_prefix("orrery-sim ")).unwrap();
 

@@ -3,7 +3,7 @@
 
 use super::{command::Directory, scenario::Scenario, stories::REPLAY};
 
-const PAGE: &str = include_str!("../../../../docs/reference/scenarios.md");
+const PAGE: &str = include_str!("../../../../docs/orrery-sim/test-file.md");
 const SAVE: &str = r#"{"op": "save"}"#;
 /// The field by which a scenario counts as a saved one.
 const SAVED: &str = r#"programs: [("db", "0")]"#;

@@ -8,7 +8,7 @@ use super::{
 };
 
 /// The page that a unit test generates from the table.
-const REFERENCE: &str = include_str!("../../../../docs/reference/system-calls.md");
+const REFERENCE: &str = include_str!("../../../../docs/orrery-sim/system-calls.md");
 
 /// The cases with a test of their own that make further calls.
 const OTHER_CASES: [&str; 3] =

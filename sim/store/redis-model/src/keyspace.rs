@@ -36,7 +36,7 @@ pub struct History {
 /// The keys of a server. Times are Unix times in milliseconds.
 #[derive(Clone)]
 pub struct Keyspace {
-    /// Whether the server is Redis. Each use stands for an entry in `docs/reference/redis-differences.md`.
+    /// Whether the server is Redis. Each use stands for an entry in `docs/store/commands.md`.
     pub is_redis: bool,
     /// The live keys.
     pub entries: BTreeMap<String, Entry>,

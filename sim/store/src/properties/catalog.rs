@@ -10,7 +10,7 @@ use strum::VariantArray;
 
 use crate::checklist;
 
-/// A property of the store. Its position is its number, and `docs/guarantees.md` defines it. Unlike
+/// A property of the store. Its position is its number, and `docs/store/guarantees.md` defines it. Unlike
 /// [`Property`](super::Property), this list has every property, and can grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn manual_has_a_row_for_each_guarantee() {
-        let page = source_checks::documents::read("docs/guarantees.md");
+        let page = source_checks::documents::read("docs/store/guarantees.md");
         let rows: Vec<&str> = page
             .lines()
             .filter(|line| line.starts_with("| P"))

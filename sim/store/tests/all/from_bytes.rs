@@ -117,7 +117,7 @@ fn cluster_corpus_has_every_kind_of_the_simulation() {
     }
     assert!(
         missing.is_empty(),
-        "{missing:?}; docs/verification/fuzzing.md describes how to renew the corpus"
+        "{missing:?}; docs/design/verification.md describes how to renew the corpus"
     );
 }
 

@@ -202,7 +202,7 @@ fn as_workflow(action: &str) -> String {
 #[ignore = "installs actionlint; run by `cargo verify --all`"]
 fn workflow_scripts_pass_actionlint() {
     let Some(actionlint) = find_or_install("actionlint", &conda("actionlint")) else { return };
-    let page = read("docs/testing/containers.md");
+    let page = read("docs/orrery-sim/start.md");
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let example = blocks.find(|block| block.contains("jobs:")).unwrap();
     let flaky_example = blocks.find(|block| block.contains("flaky:")).unwrap();

@@ -40,7 +40,7 @@ const CARGO_FUZZ: &str = "cargo-fuzz@0.13.2";
 /// The tests of third-party clients.
 const CLIENT_TESTS: &str = "--include-ignored --skip scripts_pass_ --skip manual_";
 /// The page whose tables the tests of third-party clients generate.
-const CLIENTS_PAGE: &str = "docs/reference/clients.md";
+const CLIENTS_PAGE: &str = "docs/store/clients.md";
 
 /// The simulation's tests of the commands for distributed sweeps.
 const SHARD_TESTS: &str = "sweep::shards::";

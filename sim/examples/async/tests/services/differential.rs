@@ -1,7 +1,6 @@
 //! Generated sequences of socket operations have the same results on real loopback sockets and in the simulation.
 //!
-//! Each operation is polled once, after the effects of the one before have arrived. `docs/testing/platform.md` lists the
-//! differences that the sequences avoid.
+//! Each operation is polled once, after the effects of the one before have arrived.
 
 use std::{
     collections::BTreeSet,

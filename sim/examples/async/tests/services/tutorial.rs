@@ -1,4 +1,4 @@
-//! The code of docs/testing/async.md.
+//! The code of docs/harness/async.md.
 
 use std::{sync::Mutex, time::Duration};
 

@@ -21,7 +21,7 @@ use crate::invariants::{ring_history::Rings, rounds::Rounds};
 
 /// A monitor's finding.
 pub(in crate::invariants) struct BrokenRule {
-    /// The rule's name in `docs/verification/monitors.md`.
+    /// The rule's name in `../README.md`.
     pub rule: &'static str,
     /// A description of the node's offending action.
     pub detail: String,

@@ -1,5 +1,5 @@
-//! Protocol monitors: each checks rules from `docs/internals` on messages and journal entries, in the step that breaks them.
-//! They use the store's types, but none of its logic. `docs/verification/monitors.md` lists the rules.
+//! Protocol monitors: each checks rules from `docs/design` on messages and journal entries, in the step that breaks them.
+//! They use the store's types, but none of its logic. `../README.md` lists the rules.
 //!
 //! A monitor follows a node through methods that are named after its events: `received`, `sent`, `appended` (to the
 //! journal) and `synced` (by an fsync). An *incarnation* lasts from one start of a node to the next.

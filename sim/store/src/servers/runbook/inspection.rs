@@ -134,7 +134,7 @@ impl Session<'_, '_> {
     }
 
     /// Restarts each former member whose peers have all left since it failed. It cannot find the cluster, so it gets an
-    /// empty directory and current seeds, as `docs/operating/recovery.md` advises.
+    /// empty directory and current seeds, as `docs/store/recovery.md` advises.
     fn restart_stranded(&mut self) {
         let cluster = &self.run.cluster;
         let nodes = cluster.nodes();

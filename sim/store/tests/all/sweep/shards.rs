@@ -254,7 +254,7 @@ fn manual_recipe_for_gnu_parallel_equals_one_sweep() {
         return std::io::stderr().write_all(message).unwrap();
     }
 
-    let page = documents::read("docs/verification/schedulers.md");
+    let page = documents::read("docs/design/verification.md");
     let (_, section) = page.split_once("## GNU parallel\n\n```sh\n").unwrap();
     let (recipe, _) = section.split_once("```").unwrap();
     let recipe = recipe.replace("cargo sim", "sim").replace("--seeds 4000", "--seeds 8");

@@ -13,7 +13,7 @@ use crate::servers::{
     oracle::{errors::code, session::Levels},
 };
 
-/// The limit on a block in `docs/conditional-writes.md`.
+/// The limit on a block in `docs/store/guarantees.md`.
 const MAX_BLOCK_BYTES: usize = 1_200 << 10;
 /// The most that a command counts towards a block beyond its arguments, apart from a copy of the value.
 const MAX_COMMAND_OVERHEAD_BYTES: usize = 5 << 10;

@@ -30,7 +30,7 @@ const MAX_STATES: usize = 64;
 /// No run lasts this long, so a value with a longer TTL does not expire.
 pub const LONG_TTL_MS: i64 = 10_000_000;
 
-/// The limit on a script in `docs/conditional-writes.md`.
+/// The limit on a script in `docs/store/guarantees.md`.
 const MAX_SCRIPT_BYTES: usize = 256 << 10;
 
 /// The settings on which replies depend.
