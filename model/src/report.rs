@@ -3,6 +3,10 @@
 //! An `always` property must hold in every state, and a `sometimes` (reachability) property in at least one. A
 //! *discovery* is stateright's term for a path that violates the former or satisfies the latter. An exploration first
 //! visits all states, and then searches again for the shortest paths to its discoveries.
+//!
+//! With `--json`, `never_seen` lists the required states and kinds of action that were not reached.
+//! The JSON of a replay has the `model`, the counts `steps` and `followed`, and the list
+//! `violated`.
 
 use std::{
     collections::BTreeSet,

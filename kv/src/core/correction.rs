@@ -2,6 +2,9 @@
 //!
 //! The high-water mark alone would resume the hybrid time where the process stopped. But a lead shrinks at a fixed rate,
 //! so the wall clock time at which it ends gives the lead at any time, also after a downtime.
+//!
+//! A step forward of all clocks while the node is down looks like downtime. So a correction counts
+//! only after a downtime of up to a day, which also bounds the lead that such a step can leave.
 
 use serde::{Deserialize, Serialize};
 

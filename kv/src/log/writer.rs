@@ -2,6 +2,9 @@
 //!
 //! Lines that overflow the bounded queue or cannot be written are dropped and counted. The count is reported as soon as
 //! the output accepts a line again.
+//!
+//! `tracing-appender` does not suffice: it bounds lines rather than bytes, and does not count
+//! failed writes.
 
 #![allow(
     clippy::disallowed_types,

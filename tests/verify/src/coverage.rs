@@ -1,4 +1,7 @@
 //! `cargo verify --coverage`: line coverage of the store, measured by cargo-llvm-cov.
+//!
+//! Without rustup's `llvm-tools`, set `LLVM_TOOLS` to a directory with `llvm-cov` and
+//! `llvm-profdata` of the compiler's LLVM version.
 
 use std::{
     env, fs,

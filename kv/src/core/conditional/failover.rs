@@ -2,6 +2,9 @@
 //! [slow](super::latency).
 //!
 //! A coordinator that left a busy proposer on its own would start a duel. So a proposer sends progress reports.
+//!
+//! A replica does not propose for a slot if no other replica of that slot responds to it. It may
+//! have lost only its inbound traffic, and would then take ballots that it cannot use.
 
 use std::{collections::BTreeSet, sync::Arc};
 

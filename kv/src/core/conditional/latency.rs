@@ -4,6 +4,9 @@
 //! that with the others' figures, and reports itself as slow. One member thus decides for all coordinators, whose own
 //! observations would differ and make proposers duel. Only a member that does not answer is suspected by each of its
 //! peers.
+//!
+//! A member measures only while it runs, so one that stalls often, but each time for less than
+//! three probes, can go undetected. If only one link is slow, its two ends can still disagree.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

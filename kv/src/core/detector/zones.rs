@@ -2,6 +2,9 @@
 //!
 //! SWIM probes in random order, so a dead member can go unsuspected for longer than a short `evict_after`. The lack of a
 //! suspicion therefore does not rule out an outage of the zone. A message does.
+//!
+//! Suspected members count toward an outage, because the members of a zone are not declared down at
+//! the same moment.
 
 use super::Detector;
 use crate::core::{time::Micros, types::NodeId};

@@ -1,4 +1,9 @@
 //! Readiness: whether a node serves, and has caught up enough for the next node to be restarted.
+//!
+//! A node does not wait for a member that is down, or one failure would take every node out of a
+//! load balancer. But a verdict of the failure detector can outlast the partition that caused it.
+//! So a connected member counts as down only if it reports a stalled disk, or has seemed down for
+//! some time while this node reached a majority.
 
 use std::{collections::BTreeSet, fmt};
 

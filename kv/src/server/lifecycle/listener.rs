@@ -6,6 +6,9 @@
 //! The *lobby* holds the connections that have not completed their TLS handshake or login, each with a
 //! *ticket*. At the client limit, a new connection replaces the oldest of them. A few *operator* connections
 //! are accepted beyond the limit, so that the node can still be diagnosed.
+//!
+//! Operators are recognized by their commands and not by their address, because applications often
+//! share a machine with the node.
 
 use std::{io, sync::Arc, time::Duration};
 

@@ -5,6 +5,9 @@
 //!
 //! The *write budget* limits the bytes of large writes that all connections together have in flight. A command's
 //! *share* is the part of it that the command holds until it is complete.
+//!
+//! A write that has too few responsive replicas for its level would hold its share until it times
+//! out, so such writes have a separate budget.
 
 use std::collections::BTreeMap;
 

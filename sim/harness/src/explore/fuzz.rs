@@ -4,6 +4,8 @@
 //! The first eight bytes are a seed, so the fuzzer can reach whatever the generator draws. Every further eight are one edit of
 //! that seed's plan: of a request, a fault, an administrative operation or the fate of a message. Edits have a fixed size, so a
 //! changed byte changes only its own edit.
+//!
+//! Code coverage is the only feedback, because abstract states of the protocols found no more bugs.
 
 use arbitrary::{Arbitrary, Unstructured};
 use serde::{Serialize, de::DeserializeOwned};

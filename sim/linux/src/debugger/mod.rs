@@ -12,6 +12,11 @@
 //! | [`choice`] | The program and the moment at which a session starts |
 //! | [`history`], [`reverse`], [`predecessor`] | The movements that gdb requests |
 //! | [`cursor`], [`moment`], [`user_triggers`] | The place of the playback, its name, and the user's breakpoints |
+//!
+//! Watchpoints and hardware breakpoints share three debug registers. A breakpoint takes a free one
+//! while the program has replaced the first byte under it, and is passed if none is free. If a
+//! system call or another process writes a watched word, gdb stops at the next instruction of any
+//! thread.
 
 mod choice;
 mod connection;

@@ -2,6 +2,10 @@
 //!
 //! Only the final reads count, because a web service may lag under faults. They are repeated until they pass, so they may also lag
 //! for a while. A write whose outcome is unknown allows both results.
+//!
+//! A page that was found through a link may have any status below 500, because it may be an item
+//! that another run lacks. The write of a form counts only if the next read shows it, because its
+//! error may have a status of success too.
 
 use std::collections::BTreeMap;
 

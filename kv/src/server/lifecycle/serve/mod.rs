@@ -3,6 +3,9 @@
 //! A *membership* is the time that a process spends under one member id. *Salvaged* records are those that it
 //! brings from an earlier one. A new journal is first *staged* with these records, and *committed* once the
 //! member's identity is known.
+//!
+//! The records are written before the request to join, so that a long copy does not get the new
+//! member evicted.
 
 mod data_dir;
 mod outsider;

@@ -1,6 +1,21 @@
 //! Generated sequences of socket operations have the same results on real loopback sockets and in the simulation.
 //!
 //! Each operation is polled once, after the effects of the one before have arrived.
+//!
+//! The sequences avoid these differences, which are deliberate:
+//!
+//! - An idle stream probes its peer every second, unless the test sets `keepalive(false)`. A probe
+//!   to a peer that has closed gets a reset, because no closed stream is kept.
+//! - The backoff ends when a run heals, because that wait would count against the liveness limit.
+//! - There is no fast retransmit, slow start, congestion control or Nagle's algorithm. They only
+//!   change delays, which the network varies anyway.
+//! - A machine without power and a closed UDP port are silent, as they are behind a firewall.
+//! - A closed stream frees an ephemeral port at once, and a datagram of any size is one packet.
+//! - A writer waits while the peer has 64 KiB to read, so that tests reach backpressure with little
+//!   data.
+//! - A reset takes a round trip, also within one node.
+//! - What a dying process has written is sent only once more, because it has no timers.
+//! - A backlog holds 1,024 streams, or 128 while its process is paused.
 
 use std::{
     collections::BTreeSet,

@@ -19,6 +19,9 @@
 //!
 //! A search that reaches its limit on memory forgets the configurations that it has left far behind. It can then still find
 //! a legal order, but not prove that there is none.
+//!
+//! No library does this work: `porcupine-rs` limits its search by real time, so its verdict would
+//! depend on the machine, and the tester of stateright has neither memoization nor a budget.
 
 use std::{cmp::Reverse, collections::BinaryHeap, rc::Rc};
 

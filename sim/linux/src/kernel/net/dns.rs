@@ -1,4 +1,7 @@
 //! The replies of the name server, by RFC 1035 and for EDNS by RFC 6891.
+//!
+//! A reverse lookup gives the node's own name, so that a run does not depend on the name of the
+//! project's directory.
 
 use std::net::IpAddr;
 
