@@ -416,7 +416,6 @@ const SIMULATIONS: &[Entry] = &[
         Expect::Exits(0),
         "a temporary directory",
     ),
-    shown("cargo sim hunt --runs 5000").with("--runs 40", "fewer runs"),
     shown("cargo sim --version"),
     entry(
         "cargo sim --seeds 4000 --shard 1/4 --out target/shards/1.json",

@@ -35,7 +35,7 @@ pub use crate::explore::fuzz;
 pub use crate::{
     check::{monitor, order},
     events::{annotation, log, trace},
-    explore::{aimed, breed, hunt, novelty, report, search, shard, shrink, swarm, sweep},
+    explore::{aimed, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
     record::{history, tally},

@@ -1,12 +1,10 @@
 //! Exploration: generates scenarios, runs many of them, and shrinks those that fail.
 
 pub mod aimed;
-pub mod breed;
 pub(crate) mod determinism;
 pub(crate) mod distinct;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
-pub mod hunt;
 pub mod novelty;
 pub(crate) mod offsets;
 pub mod report;

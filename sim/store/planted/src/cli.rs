@@ -15,7 +15,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::{
     engine::{Engine, Found},
-    hunts,
     patch::{self, Bug, Kind},
     programs::{Program, Programs},
     report::{self, BugResult, Outcome},
@@ -33,32 +32,29 @@ const WITNESSES: &str = "witnesses";
 #[derive(Args, Debug, Default)]
 pub struct Options {
     /// Replay each bug's stored witness, with the bug and without, instead of searching.
-    #[arg(long, conflicts_with_all = ["hunts", "check", "with"])]
+    #[arg(long, conflicts_with_all = ["check", "with"])]
     quick: bool,
     /// Only these bugs: numbers or names, separated by commas.
     #[arg(long, value_delimiter = ',')]
-    pub(crate) only: Vec<String>,
+    only: Vec<String>,
     /// Take the patches from this directory, such as a blind set [default: sim/store/bugs].
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Run `cargo sim` with this bug enabled, and with the arguments after `--`.
-    #[arg(long, value_name = "BUG", conflicts_with_all = ["only", "hunts", "check", "json", "verbose"])]
+    #[arg(long, value_name = "BUG", conflicts_with_all = ["only", "check", "json", "verbose"])]
     with: Option<String>,
     /// The arguments of `cargo sim`, for --with.
     #[arg(last = true)]
     arguments: Vec<OsString>,
-    /// Compare focused seeds with plain seeds instead, with this many trials of each.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
-    pub(crate) hunts: Option<u32>,
     /// Only check that the tree compiles with the bugs.
-    #[arg(long, conflicts_with_all = ["hunts", "json"])]
-    pub(crate) check: bool,
+    #[arg(long, conflicts_with = "json")]
+    check: bool,
     /// Also print a table with a row for each bug and engine.
     #[arg(long, short)]
     verbose: bool,
     /// Print JSON.
     #[arg(long)]
-    pub(crate) json: bool,
+    json: bool,
 }
 
 impl Options {
@@ -97,10 +93,6 @@ impl Options {
             needed.insert(Program::Sim);
         }
         build(&mut programs, needed, &bar)?;
-        if let Some(times) = self.hunts {
-            hunts::compare(&programs, &bugs, times, self.json, |stage| bar.set_message(stage))?;
-            return Ok(true);
-        }
         let mut results = Vec::new();
         for bug in &bugs {
             let search = Search { programs: &programs, bug, witnesses: &dir.join(WITNESSES) };

@@ -8,7 +8,6 @@ mod cli;
 mod combine;
 mod diff;
 mod engine;
-mod hunts;
 mod libtest;
 mod patch;
 mod process;

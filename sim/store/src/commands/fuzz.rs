@@ -49,7 +49,7 @@ pub fn cluster(input: &[u8]) {
         let budget = Budget { time, jobs: 1 };
         let save_to = None;
         let as_json = false;
-        if let Err(error) = shrink::plan_command(world, &plan, budget, save_to, as_json) {
+        if let Err(error) = shrink::command(world, &plan, budget, save_to, as_json) {
             text::print_stderr(&format!("error: {error:#}"));
         }
         panic::set_hook(hook);

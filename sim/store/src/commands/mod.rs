@@ -4,7 +4,6 @@
 pub mod bench;
 pub mod failed_seeds;
 pub mod fuzz;
-pub mod hunt;
 pub mod shrink;
 pub mod summary;
 pub mod traffic;

@@ -28,27 +28,12 @@ use crate::{
 /// The refresh interval of the progress bar.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Shrinks a scenario, saves the result and its report, and prints its story. Returns true if the scenario violates nothing.
+/// Shrinks a plan, saves the result and its report, and prints its story. Returns true if the plan violates nothing.
 ///
 /// # Errors
 ///
 /// The file cannot be written.
 pub fn command(
-    world: World,
-    scenario: &Scenario,
-    budget: Budget,
-    save: Option<PathBuf>,
-    json: bool,
-) -> Result<bool> {
-    plan_command(world, &scenario.clone().into(), budget, save, json)
-}
-
-/// Like [`command`], for a plan.
-///
-/// # Errors
-///
-/// The file cannot be written.
-pub fn plan_command(
     world: World,
     scenario: &Plan,
     budget: Budget,

@@ -1,14 +1,8 @@
-//! Focused scenarios, and the hunts that run them.
+//! Focused scenarios.
 
-use std::{collections::BTreeSet, sync::Mutex};
+use std::collections::BTreeSet;
 
-use harness::{
-    Violation,
-    low_level::{
-        hunt::{Hunt, hunt},
-        tally::{Tally, Topic},
-    },
-};
+use harness::low_level::tally::{Tally, Topic};
 use sim::{
     generate::focus::{self, Focus},
     runner::nodes::run,
@@ -61,40 +55,4 @@ fn focused_scenario_round_trips_through_text() {
     for scenario in (0..300).map(focus::scenario) {
         assert_eq!(Scenario::parse(&scenario.text()).unwrap(), scenario);
     }
-}
-
-#[test]
-fn hunt_scenarios_do_not_depend_on_job_count() {
-    let logs = |seed, jobs| {
-        let hashes = Mutex::new(BTreeSet::new());
-        let run_and_record = |scenario: &Scenario, keep_text| {
-            let verdict = run(scenario, keep_text);
-            hashes.lock().unwrap().insert(verdict.hash);
-            verdict
-        };
-        hunt(Hunt { seed, runs: 100, jobs }, focus::scenario, run_and_record, |_, _| {});
-        hashes.into_inner().unwrap()
-    };
-    assert_eq!(logs(1, 1), logs(1, 3));
-    assert_ne!(logs(1, 1), logs(2, 1));
-}
-
-#[test]
-fn hunt_failure_does_not_depend_on_job_count() {
-    let fail_if_single_node = |scenario: &Scenario, keep_text| {
-        let mut verdict = run(scenario, keep_text);
-        if scenario.cluster.nodes == 1 {
-            verdict.violation =
-                Some(Violation::new("P0", "the cluster has a single node".to_string()));
-        }
-        verdict
-    };
-    let first = |jobs| {
-        let options = Hunt { seed: 1, runs: 1_000, jobs };
-        let report = hunt(options, focus::scenario, fail_if_single_node, |_, _| {});
-        let (scenario, number, _) = report.failed.expect("some clusters have one node");
-        assert_eq!(number, report.runs);
-        (scenario, number)
-    };
-    assert_eq!(first(1), first(8));
 }

@@ -279,7 +279,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         model_tests(graph, "model-large", "large_models").part_of(&["model"]),
         // The mix has the seeds below 240.
         sweep("sweep", "sim --from 240 --seeds 760"),
-        sweep("hunt", "sim hunt --runs 4000"),
+        sweep("focused", "sim --focused --seeds 4000"),
         sweep("servers", "sim --world full --seeds 400"),
         Step::new("bugs", Simulation, "sim bugs --quick", graph.all_code()),
         loom(graph, "loom-deep", "loom").env("LOOM_DEEP", "1"),

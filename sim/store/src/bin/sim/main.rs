@@ -10,14 +10,14 @@ mod sweep;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
-use harness::low_level::{hunt::Hunt, panics, shrink::Budget, text};
+use harness::low_level::{panics, shrink::Budget, text};
 use sim::{
-    commands::{hunt, shrink, traffic},
+    commands::{shrink, traffic},
     generate,
 };
 
 use self::{
-    args::{SHRINK_TIMEOUT, WhichArgs, jobs_or_cores},
+    args::{WhichArgs, jobs_or_cores},
     replay::ReplayArgs,
     sweep::{MergeArgs, SweepArgs},
 };
@@ -58,21 +58,6 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Run focused scenarios until one fails, and minimize it.
-    Hunt {
-        /// Seed of the search.
-        #[arg(long, default_value_t = 0)]
-        seed: u64,
-        /// Number of scenarios to run.
-        #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
-        runs: u64,
-        /// Number of scenarios to run in parallel [default: the number of cores].
-        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
-        jobs: Option<u16>,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
     /// Plant known bugs one at a time, and measure how soon each is found.
     #[cfg(feature = "bugs")]
     Bugs(planted::Options),
@@ -107,12 +92,8 @@ fn main() -> ExitCode {
                         "this scenario exceeds the fault budget, so no guarantee applies: {reason}"
                     );
                 }
-                shrink::plan_command(world, &scenario, budget, save, json)
+                shrink::command(world, &scenario, budget, save, json)
             })
-        }
-        Some(Command::Hunt { seed, runs, jobs, json }) => {
-            let jobs = jobs_or_cores(jobs);
-            hunt::command(Hunt { seed, runs, jobs }, Budget { time: SHRINK_TIMEOUT, jobs }, json)
         }
         #[cfg(feature = "bugs")]
         Some(Command::Bugs(options)) => options.run(),

@@ -285,6 +285,6 @@ fn shrink_seed(part: &Part, seed: u64) -> Result<()> {
     let plan = part.settings.scenario(seed);
     let save_to = None;
     let as_json = false;
-    shrink::plan_command(part.settings.world(), &plan, budget, save_to, as_json)?;
+    shrink::command(part.settings.world(), &plan, budget, save_to, as_json)?;
     Ok(())
 }
