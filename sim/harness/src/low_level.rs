@@ -39,7 +39,7 @@ pub use crate::{
     input::{fault, plan, scenario},
     interface::{journal, system},
     record::{history, tally},
-    util::{directory::ignore_pages, panics, text},
+    util::{directory::ignore_pages, panics, sort, text},
 };
 
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.

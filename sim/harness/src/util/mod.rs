@@ -11,6 +11,7 @@ pub(crate) mod names;
 pub mod panics;
 pub mod random;
 pub(crate) mod readable;
+pub mod sort;
 pub mod text;
 pub(crate) mod thread_io;
 pub(crate) mod variants;
