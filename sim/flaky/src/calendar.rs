@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use harness::Date;
+use time::{Month, UtcDateTime, Weekday};
 
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
@@ -10,8 +11,6 @@ pub(super) const DAY: Duration = Duration::from_secs(86_400);
 
 /// A zone with summer time, which begins on the last Sunday of March at 01:00 UTC.
 pub(super) const ZONE: &str = "Europe/Berlin";
-/// The Unix epoch was a Thursday.
-const DAYS_TO_FIRST_SUNDAY: u64 = 3;
 
 /// Returns the start of a date. Like all times here, it counts from the Unix epoch.
 pub(super) fn midnight(date: Date) -> Duration {
@@ -24,30 +23,27 @@ pub(super) fn text_of(time: Duration) -> String {
     humantime::format_rfc3339_seconds(SystemTime::UNIX_EPOCH + time).to_string()
 }
 
-/// Returns the month and the day, as `MM-DD`.
-fn month_and_day(time: Duration) -> String {
-    text_of(time)[5..10].into()
-}
-
-fn days_from(date: Date) -> impl Iterator<Item = Duration> {
-    let first = midnight(date);
-    (0..).map(move |days| first + DAY * days)
+/// Returns the start of the first day, from a date on, that meets a condition.
+fn first_day(date: Date, condition: fn(UtcDateTime) -> bool) -> Duration {
+    let mut day = midnight(date);
+    while !condition(UtcDateTime::UNIX_EPOCH + day) {
+        day += DAY;
+    }
+    day
 }
 
 /// Returns the end of the next month with 31 days. It ends a second, a minute, an hour and a day too, and its last day is the
 /// one that other months lack.
 pub(super) fn end_of_long_month(date: Date) -> Duration {
-    days_from(date).find(|day| month_and_day(*day).ends_with("31")).expect("the days are endless")
-        + DAY
+    first_day(date, |day| day.day() == 31) + DAY
 }
 
 /// Returns the next change to summer time in [`ZONE`].
 pub(super) fn start_of_summer_time(date: Date) -> Duration {
-    let is_change = |day: &Duration| {
-        let is_sunday = day.as_secs() / DAY.as_secs() % 7 == DAYS_TO_FIRST_SUNDAY;
-        is_sunday && ("03-25"..="03-31").contains(&month_and_day(*day).as_str())
+    let is_last_sunday_of_march = |day: UtcDateTime| {
+        day.month() == Month::March && day.day() >= 25 && day.weekday() == Weekday::Sunday
     };
-    days_from(date).find(is_change).expect("the days are endless") + HOUR
+    first_day(date, is_last_sunday_of_march) + HOUR
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@
 //! | To build | Use |
 //! | --- | --- |
 //! | Another kind of node | [`guest`] |
-//! | A command line | [`arguments`], [`interrupt`], [`sharding`], and a [`Conclusion`] for its exit code |
+//! | A command line | [`arguments`], [`interrupt`], [`reporting`], [`sharding`], and a [`Conclusion`] for its exit code |
 //! | A runner of your own | [`watchdog`] |
 //! | Replacements for the C library's clocks | [`ambient`] |
 //!
@@ -162,6 +162,14 @@ pub mod guest {
 pub mod interrupt {
     pub use crate::util::interrupt::{
         DebuggerGuard, Signal, SignalGuard, catch_signals, received, yield_to_debugger,
+    };
+}
+
+/// The formats and the display that the commands of `orrery-sim` share.
+pub mod reporting {
+    pub use crate::util::{
+        junit, markup,
+        status_line::{Status, StatusLine},
     };
 }
 

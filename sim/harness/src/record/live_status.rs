@@ -1,9 +1,15 @@
 //! What the runs of programs are doing at this moment. It is only displayed, and never reaches a run.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use super::cpu_time::Phase;
-use crate::util::text::{one_line, truncated};
+use crate::util::{
+    status_line::Status,
+    text::{one_line, truncated},
+};
 
 #[derive(Default)]
 struct State {
@@ -56,13 +62,19 @@ impl LiveStatus {
     pub(crate) fn announce(&self, line: &str) {
         self.state().announcements.push(line.into());
     }
+}
 
-    pub(crate) fn take_announcements(&self) -> Vec<String> {
+impl Status for LiveStatus {
+    const PREFIX: &str = "";
+    const FIRST_PAUSE: Duration = Duration::from_secs(2);
+    const PAUSE: Duration = Duration::from_secs(5);
+
+    fn take_announcements(&self) -> Vec<String> {
         std::mem::take(&mut self.state().announcements)
     }
 
-    /// Describes it in one line. The log comes last, because a narrow terminal cuts the end off.
-    pub(crate) fn describe(&self) -> String {
+    /// The log comes last, because a narrow terminal cuts the end off.
+    fn describe(&self) -> Option<String> {
         let State { stage, runs, part, simulated_us, log_line, .. } = &*self.state();
         let mut text = stage.clone();
 
@@ -75,6 +87,6 @@ impl LiveStatus {
             text += &format!(": {part} at {seconds:.3} s");
             text.extend(log_line.clone().map(|line| format!("; {}", truncated(line))));
         }
-        one_line(&text)
+        Some(one_line(&text))
     }
 }

@@ -13,7 +13,6 @@ use super::{
     rehearsal::diagnosis,
     shards::with_seeds_run,
     simulation::Simulation,
-    status_line::StatusLine,
     summary::Summary,
 };
 use crate::{
@@ -29,6 +28,7 @@ use crate::{
     util::{
         conclusion::Conclusion,
         interrupt::{self, Signal},
+        status_line::StatusLine,
         text,
     },
     verdict::{

@@ -14,7 +14,6 @@ mod fuzz;
 mod gaps;
 #[cfg(feature = "async")]
 mod hosts;
-mod junit;
 mod known_failures;
 mod outcome;
 mod policy;
@@ -29,7 +28,6 @@ mod search;
 mod shards;
 mod shrinking;
 mod simulation;
-mod status_line;
 mod steering;
 pub(crate) mod summary;
 mod sweep_page;

@@ -4,15 +4,16 @@ use std::{ffi::OsString, iter::once, path::PathBuf, process::ExitCode, time::Dur
 
 use serde_json::{Value, json};
 
-use super::{debugging::PendingSession, junit, simulation::Simulation, summary::Summary};
+use super::{debugging::PendingSession, simulation::Simulation, summary::Summary};
 use crate::{
     explore::report,
     util::{
         conclusion::Conclusion,
         interrupt::{self, Signal},
-        text::{self, count},
+        junit,
+        text::{self, count, shell_word},
     },
-    verdict::failure::{Failure, quoted},
+    verdict::failure::Failure,
 };
 
 /// The output of a command: text for people, and JSON for programs.
@@ -146,7 +147,25 @@ impl Outcome {
                 return outcome.junit(name, duration);
             }
         };
-        junit::Case { name, conclusion, kind, message: &message, text: &text, duration }.report()
+
+        let message = message.lines().next().unwrap_or_default().into();
+        let problem = junit::Problem { kind: kind.into(), message };
+        let status = match conclusion {
+            Conclusion::Passed => junit::Status::Passed,
+            Conclusion::Failed => junit::Status::Failure(problem),
+            Conclusion::NoVerdict | Conclusion::Interrupted(_) => junit::Status::Error(problem),
+        };
+
+        let seconds = duration.as_secs_f64();
+        let case = junit::Case {
+            class: name.into(),
+            name: "sweep".into(),
+            seconds: Some(seconds),
+            status,
+            text,
+        };
+        junit::Suite { name: name.into(), seconds, cases: vec![case], output: String::new() }
+            .to_xml()
     }
 }
 
@@ -256,7 +275,7 @@ fn failure_json(failure: &Failure) -> Value {
 /// Returns a command for a shell, with these flags in place of any of the same names. A switch has no value.
 pub(super) fn with_flags(words: &[OsString], flags: &[(&str, Option<String>)]) -> String {
     let words = replace_flags(words, flags);
-    Vec::from_iter(words.iter().map(|word| quoted(&word.to_string_lossy()))).join(" ")
+    Vec::from_iter(words.iter().map(|word| shell_word(word.as_ref()))).join(" ")
 }
 
 /// Like [`with_flags`], but returns the words.

@@ -5,9 +5,12 @@ use std::{
     time::Duration,
 };
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 
-use crate::{record::live_status::LiveStatus, util::text::print_stderr};
+use crate::{
+    record::live_status::LiveStatus,
+    util::{status_line::style, text::print_stderr},
+};
 
 /// The time before the first line. Each further pause is twice as long, up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -19,12 +22,6 @@ pub(super) struct Progress {
     printer: Option<Sender<()>>,
     /// The status whose display takes the place of its own.
     status: Option<LiveStatus>,
-}
-
-pub(super) fn style(has_bar: bool) -> ProgressStyle {
-    let template =
-        if has_bar { "{elapsed:>3} {bar:20} {wide_msg}" } else { "{elapsed:>3} {wide_msg}" };
-    ProgressStyle::with_template(template).expect("the template is valid")
 }
 
 impl Progress {

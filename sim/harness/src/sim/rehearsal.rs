@@ -2,7 +2,7 @@
 
 use super::{
     arguments::Invocation, costs, coverage::check_successes, gaps, progress::Progress,
-    simulation::Simulation, status_line::StatusLine, summary::Summary,
+    simulation::Simulation, summary::Summary,
 };
 use crate::{
     explore::sweep::Sweep,
@@ -23,6 +23,7 @@ use crate::{
     },
     util::{
         panics::quiet_this_thread,
+        status_line::StatusLine,
         text::{length, one_line},
     },
     verdict::{

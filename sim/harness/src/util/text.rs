@@ -4,8 +4,11 @@ use std::{
     collections::BTreeSet,
     fmt::Display,
     io::Write as _,
+    path::Path,
     sync::{Mutex, PoisonError},
 };
+
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm, core::Word};
 
 /// The width to assume when there is no terminal.
 const DEFAULT_WIDTH: usize = 80;
@@ -40,18 +43,28 @@ pub fn print_stderr(line: &str) {
 
 /// Word-wraps a line to `width`, and appends a newline. Continuation lines are indented by `indent` spaces.
 pub fn wrapped(line: &str, width: usize, indent: usize) -> String {
-    let first = line.len() - line.trim_start().len();
-    let (spaces, words) = line.split_at(first);
-    fill_lines(words.split(' ').map(str::to_string), width, spaces, indent)
+    let words = line.trim_start();
+    let first_indent = &line[..line.len() - words.len()];
+    let indent = " ".repeat(indent);
+    let options = wrapping(width).initial_indent(first_indent).subsequent_indent(&indent);
+    textwrap::fill(words, options).trim_end().to_owned() + "\n"
 }
 
 /// Joins items with commas, and wraps between items at `width`. An item longer than a line is word-wrapped.
 pub fn listed(items: &[String], width: usize) -> String {
-    let last = items.len().saturating_sub(1);
-    let comma = |index| if index < last { "," } else { "" };
-    let items = items.iter().enumerate().map(|(index, item)| format!("{item}{}", comma(index)));
-    let lines = fill_lines(items, width, "", 0);
+    let at_commas =
+        WordSeparator::Custom(|line| Box::new(line.split_inclusive(", ").map(Word::from)));
+    let lines = textwrap::fill(&items.join(", "), wrapping(width).word_separator(at_commas));
     lines.lines().map(|line| wrapped(line, width, 2)).collect::<String>().trim_end().to_string()
+}
+
+/// Lines break only at spaces, so that a path or a flag can be copied. No default is left to the features of `textwrap`.
+fn wrapping<'a>(width: usize) -> Options<'a> {
+    Options::new(width)
+        .break_words(false)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit)
 }
 
 /// The maximum number of characters shown of a key or value.
@@ -99,38 +112,10 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
-/// Fills each line greedily with as many parts as fit in `width`.
-fn fill_lines(
-    parts: impl Iterator<Item = String>,
-    width: usize,
-    first: &str,
-    indent: usize,
-) -> String {
-    let mut text = String::new();
-    let mut line = first.to_string();
-    let mut is_empty = true;
-
-    for part in parts {
-        let length = line.chars().count() + usize::from(!is_empty) + part.chars().count();
-        if !is_empty && length > width {
-            text.push_str(line.trim_end());
-            text.push('\n');
-            line = " ".repeat(indent);
-            is_empty = true;
-        }
-
-        // Repeated spaces between words are kept, except at the start of a line.
-        if is_empty && part.is_empty() {
-            continue;
-        }
-
-        if !is_empty {
-            line.push(' ');
-        }
-        line.push_str(&part);
-        is_empty = false;
-    }
-    text + line.trim_end() + "\n"
+/// Returns a text or a path as one word of a command that the user can paste into a shell.
+pub fn shell_word(word: &Path) -> String {
+    let word = word.to_string_lossy();
+    shlex::try_quote(&word).map_or_else(|_| word.to_string(), String::from)
 }
 
 /// Returns a property's name as the static string that a violation needs. Leaks each distinct name once.

@@ -301,10 +301,10 @@ impl Output {
 
     /// Returns the command that runs this test or program with an environment variable, or with `arguments`.
     pub(crate) fn command(&self, variable: &str, value: &str, arguments: &str) -> String {
-        let program = quoted(&env::args().next().unwrap_or_default());
+        let program = text::shell_word(env::args().next().unwrap_or_default().as_ref());
         let package =
             env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}")).unwrap_or_default();
-        let value = quoted(value);
+        let value = text::shell_word(value.as_ref());
 
         if let Some((command, flags)) =
             self.replay_command.as_ref().zip(arguments.strip_prefix("replay"))
@@ -408,15 +408,6 @@ pub(crate) fn story_width(scenario: &Plan) -> usize {
         StoryStyle::Events => text::width(),
         // Its lines are long, and a file or a pipe has no edge.
         StoryStyle::Causes => text::width_or(timeline::STORY_WIDTH),
-    }
-}
-
-/// Quotes a word for the shell, if it needs that.
-pub(crate) fn quoted(word: &str) -> String {
-    if word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
-        word.into()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }
 

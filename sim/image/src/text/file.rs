@@ -24,7 +24,12 @@ pub fn read_from(source: impl Read, max_mebibytes: u64) -> Result<String, String
             .map_err(|cause| format!("in gzip: {cause}"))?;
     }
 
-    let text = decode(bytes).ok_or("it is not text; save it as UTF-8")?;
+    // A byte order mark selects UTF-16, which a redirection in PowerShell writes.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        return Err("it is not text; save it as UTF-8".into());
+    }
+
     let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
     let mut text = text.trim_start_matches('\u{feff}').replace(line_end, "\n");
     text.shrink_to_fit();
@@ -40,18 +45,6 @@ fn read_bytes(source: impl Read, max_mebibytes: u64) -> Result<Vec<u8>, String> 
         return Err(format!("it is larger than the limit of {max_mebibytes} MiB"));
     }
     Ok(bytes)
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which a redirection in PowerShell writes.
-fn decode(bytes: Vec<u8>) -> Option<String> {
-    let unit: fn([u8; 2]) -> u16 = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).ok(),
-    };
-
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
 }
 
 /// Returns the number of the line that has the byte at `offset`, from 1.

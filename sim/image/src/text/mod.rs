@@ -4,6 +4,7 @@ pub mod date;
 pub mod file;
 pub mod path;
 
+pub use harness::low_level::text::shell_word;
 use harness::low_level::text::{TIED, one_line};
 
 /// Replaces each word that has a digit. Counts, times and addresses differ between two runs with the same failure.
@@ -29,10 +30,4 @@ pub fn file_name(path: &std::path::Path) -> String {
 pub fn print(text: &str) -> Result<(), String> {
     harness::low_level::text::print(text)
         .map_err(|error| format!("cannot write the output: {error}"))
-}
-
-/// Returns a path as one word of a command that the user can paste into a shell.
-pub fn shell_word(path: &std::path::Path) -> String {
-    let path = path.to_string_lossy();
-    shlex::try_quote(&path).map_or_else(|_| path.to_string(), String::from)
 }

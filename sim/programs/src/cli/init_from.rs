@@ -5,7 +5,7 @@ use std::{
         File, {self},
     },
     io::Write as _,
-    path::{Component, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use harness::{
@@ -34,10 +34,7 @@ fn relative_path(directory: &Path, file: &Path) -> std::io::Result<PathBuf> {
     let directory = directory.canonicalize()?;
     let parent = std::path::absolute(file)?.parent().unwrap_or(file).canonicalize()?;
 
-    let common =
-        directory.components().zip(parent.components()).take_while(|(a, b)| a == b).count();
-    let up = directory.components().skip(common).map(|_| Component::ParentDir);
-    let path: PathBuf = up.chain(parent.components().skip(common)).collect();
+    let path = pathdiff::diff_paths(&parent, directory).unwrap_or(parent);
     Ok(path.join(file.file_name().unwrap_or_default()))
 }
 

@@ -5,7 +5,6 @@ mod files;
 mod json;
 mod junit;
 mod known;
-mod markup;
 mod merge;
 mod outputs;
 mod page;
@@ -90,7 +89,7 @@ fn run_shard(
 ) -> Result<Conclusion, String> {
     let mut is_unfinished = false;
     let conclusion = outputs.present(Scope::Shard, || {
-        files::prepare(out)?;
+        harness::low_level::shard::prepare(out).map_err(shard::describe)?;
         let report = search_with_progress(options, outputs)?;
         is_unfinished = report.is_interrupted;
         if options.date.is_none() {

@@ -1,9 +1,8 @@
 //! The result as one HTML file. It has no script, and all text passes through the functions of [`markup`](super::markup).
 
-use harness::Conclusion;
+use harness::{Conclusion, reporting::markup::element};
 
 use super::{
-    markup::{element, escaped_lines},
     phrases,
     review::{Review, Status},
     timeline,
@@ -112,7 +111,7 @@ fn explanation(review: &Review, test: &TestReport, status: Status, finding: &Fin
 }
 
 fn preformatted(lines: &[String]) -> String {
-    format!("<pre>{}</pre>", escaped_lines(lines))
+    element("pre", &lines.join("\n"))
 }
 
 /// The items are markup.

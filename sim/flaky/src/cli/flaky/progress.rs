@@ -1,74 +1,39 @@
 //! The progress of a search on the standard error: a line that updates on a terminal, and otherwise one every few seconds.
 
-use std::{
-    sync::mpsc::{
-        Receiver, RecvTimeoutError, {self},
-    },
-    thread,
-    time::{Duration, Instant},
+use std::{sync::Arc, time::Duration};
+
+use harness::{
+    low_level::text::count,
+    reporting::{Status, StatusLine},
 };
 
-use console::{Term, truncate_str};
-use harness::low_level::text::count;
-
 use crate::{
-    cli::exec::printer::{
-        PROGRESS_INTERVAL, {self},
-    },
+    cli::exec::printer::{self, PROGRESS_INTERVAL},
     exec::runner::Remarks,
     options::{Meter, Phase, Progress},
 };
 
-const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
+struct SearchStatus(Arc<Meter>);
+
+impl Status for SearchStatus {
+    const PREFIX: &str = "orrery-sim: ";
+    const FIRST_PAUSE: Duration = PROGRESS_INTERVAL;
+    const PAUSE: Duration = PROGRESS_INTERVAL;
+
+    fn describe(&self) -> Option<String> {
+        describe(self.0.read())
+    }
+}
 
 /// Displays a meter while `work` runs, unless the output is JSON. The line is gone when this returns.
 pub(super) fn show<T>(is_json: bool, work: impl FnOnce(Remarks<'_>, &Meter) -> T) -> T {
-    let meter = &Meter::default();
+    let meter = Arc::<Meter>::default();
     if is_json {
-        return work(&printer::remark, meter);
+        return work(&printer::remark, &meter);
     }
 
-    thread::scope(|scope| {
-        let (_stop, stopped) = mpsc::channel();
-        scope.spawn(move || display(meter, &stopped));
-        work(&remark, meter)
-    })
-}
-
-/// Prints a line that stays.
-fn remark(text: &str) {
-    clear(&Term::stderr());
-    printer::remark(text);
-}
-
-fn clear(terminal: &Term) {
-    if terminal.is_term() {
-        let _ = terminal.clear_line();
-    }
-}
-
-fn display(meter: &Meter, stopped: &Receiver<()>) {
-    let terminal = Term::stderr();
-    let interval = if terminal.is_term() { REFRESH_INTERVAL } else { PROGRESS_INTERVAL };
-    let started = Instant::now();
-
-    while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-        let Some(state) = describe(meter.read()) else { continue };
-        let line = format!("{} s: {state}", started.elapsed().as_secs());
-        if terminal.is_term() {
-            // A line that wraps could not be cleared.
-            let (_, columns) = terminal.size();
-            clear(&terminal);
-            let _ = terminal.write_str(&truncate_str(
-                &line,
-                usize::from(columns).saturating_sub(1),
-                "",
-            ));
-        } else {
-            printer::remark(&line);
-        }
-    }
-    clear(&terminal);
+    let line = StatusLine::show(SearchStatus(meter.clone()));
+    work(&|text| line.suspend(|| printer::remark(text)), &meter)
 }
 
 fn describe(Progress { phase, runs, results, suspects, explained }: Progress) -> Option<String> {

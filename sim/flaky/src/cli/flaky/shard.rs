@@ -8,13 +8,12 @@ use std::{
 };
 
 use harness::low_level::{
-    shard::{MAX_FILE_BYTES, Shard, ShardError, build_id},
+    shard::{Shard, ShardError, build_id, read_file, write_file},
     text::{excerpt, one_line},
 };
 use serde::{Deserialize, Serialize};
 use sim_image::text::{file, file_name};
 
-use super::files;
 use crate::{Report, options::Options, saved::Saved};
 
 const VERSION: u64 = 1;
@@ -45,6 +44,10 @@ pub(super) struct ShardFile {
 #[derive(Deserialize)]
 struct Header {
     flaky_shard_version: u64,
+}
+
+pub(super) fn describe(error: ShardError) -> String {
+    one_line(&error.to_string())
 }
 
 /// Returns whether a file begins as a shard of `flaky` does. A pipe can be read only once, so it is never one.
@@ -90,12 +93,12 @@ impl ShardFile {
     pub(super) fn write(&self, path: &Path) -> Result<(), String> {
         let text = serde_json::to_string(self)
             .map_err(|error| format!("cannot write {}: {error}", file_name(path)))?;
-        files::write(path, &text)
+        write_file(path, &text).map_err(describe)
     }
 
     fn read(path: &Path) -> Result<Self, String> {
-        let text = file::read(path, MAX_FILE_BYTES >> 20)?;
-        Self::decode(path, &text).map_err(|error| one_line(&error.to_string()))
+        let bytes = read_file(path).map_err(describe)?;
+        Self::decode(path, &String::from_utf8_lossy(&bytes)).map_err(describe)
     }
 
     fn decode(path: &Path, text: &str) -> Result<Self, ShardError> {
@@ -153,7 +156,6 @@ impl ShardFile {
 
 /// Reads all shards of one search, and returns them in their order.
 pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<ShardFile>, String> {
-    let describe = |error: ShardError| one_line(&error.to_string());
     let mut shards: BTreeMap<u32, (&PathBuf, ShardFile)> = BTreeMap::new();
 
     for path in paths {

@@ -4,9 +4,12 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use harness::low_level::text::{count, ms};
+use harness::{
+    low_level::text::{count, ms},
+    reporting::markup::escaped,
+};
 
-use super::{markup::escaped, phrases};
+use super::phrases;
 use crate::Period;
 
 /// Up to this many periods, all are drawn. The limits below keep a selection within that.

@@ -2,7 +2,7 @@
 //!
 //! It expands no entity of a document's own, and keeps no tree.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::collections::HashMap;
 
 use harness::low_level::text::excerpt;
 use quick_xml::{
@@ -52,8 +52,9 @@ impl JunitFiles {
         if bytes.len() > MAX_FILE_MEBIBYTES << 20 {
             return Err(format!("it is larger than the limit of {MAX_FILE_MEBIBYTES} MiB"));
         }
-        let text = decode(bytes);
-        let mut reader = Reader::from_str(text.trim_start_matches('\u{feff}'));
+        // Invalid bytes are replaced, because a report holds whatever its tests have printed.
+        let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+        let mut reader = Reader::from_str(&text);
         reader.config_mut().expand_empty_elements = true;
         reader.config_mut().allow_dangling_amp = true;
 
@@ -163,26 +164,6 @@ fn attribute(element: &BytesStart<'_>, name: &str) -> String {
     }
 }
 
-/// Decodes UTF-16, Latin-1 or UTF-8. Invalid bytes are replaced, because a report holds whatever its tests have printed.
-fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] | [b'<', 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, b'<', ..] => u16::from_be_bytes,
-        _ if declares_latin_1(bytes) => return bytes.iter().copied().map(char::from).collect(),
-        _ => return String::from_utf8_lossy(bytes),
-    };
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    char::decode_utf16(units).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-}
-
-fn declares_latin_1(bytes: &[u8]) -> bool {
-    let Ok(Event::Decl(declaration)) = Reader::from_reader(bytes).read_event() else {
-        return false;
-    };
-    let Some(Ok(encoding)) = declaration.encoding() else { return false };
-    ["iso-8859-1", "latin1", "windows-1252"].iter().any(|name| encoding.eq_ignore_ascii_case(name))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,18 +191,22 @@ mod tests {
     }
 
     #[test]
-    fn encoding_is_detected() {
-        let text = "<testsuite><testcase name='é'/></testsuite>";
-        let marked = format!("\u{feff}{text}");
-        let declared = format!("<?xml version='1.0' encoding='ISO-8859-1'?>{text}");
+    fn byte_order_mark_selects_the_encoding() {
+        let marked = "\u{feff}<testsuite><testcase name='é'/></testsuite>";
         for bytes in [
-            marked.clone().into_bytes(),
+            marked.as_bytes().to_vec(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            declared.chars().map(|character| character as u8).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         ] {
             assert_eq!(read(&bytes).unwrap(), [TestEvent::Passed { test: "é".into() }]);
         }
+    }
+
+    #[test]
+    fn names_that_differ_in_invalid_bytes_stay_distinct() {
+        let report = b"<testsuite><testcase name='\xe9'/><testcase name='\xe8'/></testsuite>";
+        let passed = |test: &str| TestEvent::Passed { test: test.into() };
+        assert_eq!(read(report).unwrap(), [passed("\u{fffd}"), passed("\u{fffd} #2")]);
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(crate) use self::format::DATE_SETTING;
 use self::format::{Contents, Header, Remainder};
 pub use self::{
     error::ShardError,
-    file::{MAX_FILE_BYTES, prepare},
+    file::{MAX_FILE_BYTES, prepare, read_file, write_file},
     format::Identity,
     part::{MAX_SHARDS, Shard},
 };
@@ -90,7 +90,7 @@ pub fn write(
     swept: &SweepResult,
 ) -> Result<(), ShardError> {
     let contents = Contents::new(Header::new(shard, whole, identity), swept);
-    file::write(path.as_ref(), &contents.encode())
+    file::write_file(path.as_ref(), &contents.encode())
 }
 
 /// Merges the files of all shards of one sweep, in any order.
@@ -109,7 +109,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
     let mut magnitude = 0;
 
     for path in paths {
-        let mut contents = Contents::decode(path, &file::read(path)?)?;
+        let mut contents = Contents::decode(path, &file::read_file(path)?)?;
         let header = contents.header.clone();
 
         // Every file must describe the same sweep as the first, and another shard of it.
@@ -153,7 +153,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
 /// Returns the date of the shard in a file, if it is valid and has one. Its reader reports any error.
 pub(crate) fn date_of(path: &Path) -> Option<Date> {
     // A pipe can be read only once.
-    let bytes = path.is_file().then(|| file::read(path))?.ok()?;
+    let bytes = path.is_file().then(|| file::read_file(path))?.ok()?;
     let contents = Contents::decode(path, &bytes).ok()?;
     contents.header.identity.settings.get(DATE_SETTING)?.parse().ok()
 }

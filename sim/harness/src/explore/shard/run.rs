@@ -94,7 +94,7 @@ impl ShardRun {
             return Ok(self);
         }
 
-        let mut contents = Contents::decode(&self.path, &file::read(&self.path)?)?;
+        let mut contents = Contents::decode(&self.path, &file::read_file(&self.path)?)?;
         let theirs = &mut contents.header;
         theirs.identity.settings.retain(|name, _| !unknown.contains(&name.as_str()));
         let other_shard = (theirs.shard != self.header.shard)
@@ -196,6 +196,6 @@ impl ShardRun {
     fn write(&self, swept: &SweepResult, remainder: Option<Remainder>) -> Result<(), ShardError> {
         let mut contents = Contents::new(self.header.clone(), swept);
         contents.remainder = remainder;
-        file::write(&self.path, &contents.encode())
+        file::write_file(&self.path, &contents.encode())
     }
 }

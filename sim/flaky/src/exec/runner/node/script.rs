@@ -2,6 +2,8 @@
 
 use std::{fs, mem, path::Path};
 
+use glob::{MatchOptions, Pattern};
+
 /// A longer script is left to the package manager.
 const MAX_SCRIPT_BYTES: usize = 4_096;
 /// The number of paths that a pattern may have, at each of its components.
@@ -110,21 +112,14 @@ pub(super) fn names_in(directory: &Path, pattern: &str) -> Vec<String> {
         return vec![pattern.into()];
     }
 
+    let mut characters: Vec<char> = pattern.chars().collect();
+    characters.dedup_by(|a, b| *a == '*' && *b == '*');
+    let Ok(pattern) = Pattern::new(&String::from_iter(characters)) else { return Vec::new() };
+    let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
+
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| is_match(pattern, name)).collect()
-}
-
-fn is_match(pattern: &str, name: &str) -> bool {
-    let pieces = Vec::from_iter(pattern.split('*'));
-    let [first, inner @ .., last] = &pieces[..] else { return pattern == name };
-    if name.starts_with('.') && !first.starts_with('.') {
-        return false;
-    }
-
-    let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    let after = |rest, piece: &&str| str::split_once(rest, *piece).map(|(_, after)| after);
-    middle.and_then(|middle| inner.iter().try_fold(middle, after)).is_some()
+    names.filter(|name| pattern.matches_with(name, options)).collect()
 }
 
 #[cfg(test)]
