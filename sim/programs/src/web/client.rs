@@ -73,6 +73,8 @@ struct Host {
     node: NodeId,
     roles: Vec<(String, Range<NodeId>)>,
     network: Network,
+    /// The time at which the node has started, since the Unix epoch.
+    boot_time: Duration,
     uptime: Cell<Duration>,
     deadline: Cell<Option<Duration>>,
 }
@@ -90,6 +92,7 @@ impl Client {
             node: machine.id(),
             roles: machine.roles(),
             network: machine.network().clone(),
+            boot_time: machine.now().saturating_sub(machine.uptime()),
             uptime: Cell::new(machine.uptime()),
             deadline: Cell::new(None),
         };
@@ -113,6 +116,11 @@ impl Client {
 
     pub(super) fn uptime(&self) -> Duration {
         self.host.uptime.get()
+    }
+
+    /// Returns the time since the Unix epoch, by a clock that does not jump.
+    pub(super) fn now(&self) -> Duration {
+        self.host.boot_time + self.uptime()
     }
 
     /// Returns whether an uptime has passed, and otherwise schedules a step for it.

@@ -1,15 +1,21 @@
 //! The paths on the same host that a page or a health check names.
 //!
-//! A link is any quoted path, which covers an anchor, a form, a script's `fetch` and an index in JSON alike. A wrong guess costs one
-//! request, because only what is served counts.
+//! A link is an anchor, or any quoted absolute path, which covers a form, a script's `fetch` and an index in JSON alike. A wrong guess
+//! costs one request, because only what is served counts.
 
 use std::collections::BTreeSet;
+
+use html5gum::Token;
+use url::{Position, Url};
+
+use super::html;
 
 /// A longer path would fill the lines of a story.
 const MAX_PATH_BYTES: usize = 200;
 /// Far more than an exploration requests. It bounds the work on a page that consists of links.
 const MAX_LINKS: usize = 256;
 
+const QUOTES: [char; 3] = ['"', '\'', '`'];
 const LOCAL_HOSTS: [&str; 4] = ["localhost", "127.0.0.1", "0.0.0.0", "[::1]"];
 
 /// The endings of files that a server only passes on, which test none of its logic.
@@ -24,16 +30,21 @@ const DESTRUCTIVE_WORDS: [&str; 18] = [
     "purge", "quit", "remove", "reset", "restart", "shutdown", "signout", "stop",
 ];
 
+/// Returns whether a character shows that a text is a template, a pattern or prose, and not a link.
+fn is_foreign(character: char) -> bool {
+    character.is_whitespace() || character.is_control() || "{}<>\\^`|$\"*".contains(character)
+}
+
 /// Returns whether a path is one that can be requested, and is not known to do harm.
 pub(super) fn is_safe(path: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b"{}<>\\^`|$\"*".contains(&byte);
     let lower_case = path.to_ascii_lowercase();
     let mut words = lower_case.split(|letter: char| !letter.is_ascii_alphabetic());
 
     path.starts_with('/')
         && !path.starts_with("//")
         && path.len() <= MAX_PATH_BYTES
-        && path.bytes().all(is_allowed)
+        && path.is_ascii()
+        && !path.contains(is_foreign)
         && !words.any(|word| DESTRUCTIVE_WORDS.iter().any(|start| word.starts_with(start)))
 }
 
@@ -43,49 +54,59 @@ fn is_asset(path: &str) -> bool {
         .is_some_and(|(_, extension)| ASSETS.contains(&extension.to_ascii_lowercase().as_str()))
 }
 
-/// Returns the host, with its port, and the path of a URL. Its scheme may be missing, as on the command line of `curl`.
-fn split_url(url: &str) -> (&str, &str) {
-    let rest = url.strip_prefix("http://").unwrap_or(url);
-    rest.find('/').map_or((rest, "/"), |start| rest.split_at(start))
-}
-
-fn is_local(authority: &str, port: u16) -> bool {
-    let host = authority.strip_suffix(&format!(":{port}")).unwrap_or(authority);
-    LOCAL_HOSTS.contains(&host)
-}
-
 /// Returns the path of a reference on the page `base`, unless it leads to another host.
 pub(super) fn resolve(reference: &str, base: &str, port: u16) -> Option<String> {
-    let reference = reference.split('#').next()?.replace("&amp;", "&");
-    let path = if reference.starts_with('/') {
-        reference
-    } else if reference.starts_with("http://") {
-        let (authority, path) = split_url(&reference);
-        is_local(authority, port).then(|| path.to_owned())?
-    } else if reference.is_empty() || reference.contains(':') || reference.contains("..") {
+    if reference.contains(is_foreign) {
         return None;
-    } else {
-        let (directory, _) = base.split('?').next()?.rsplit_once('/')?;
-        format!("{directory}/{}", reference.trim_start_matches("./"))
-    };
-    is_safe(&path).then_some(path)
+    }
+    let url = Url::parse(&format!("http://localhost:{port}{base}")).ok()?.join(reference).ok()?;
+
+    let is_local = url.scheme() == "http"
+        && LOCAL_HOSTS.contains(&url.host_str()?)
+        && url.port().is_none_or(|other| other == port);
+    let path = &url[Position::BeforePath..Position::AfterQuery];
+    (is_local && is_safe(path)).then(|| path.to_owned())
 }
 
 /// Returns the links of the page `base`, in their order.
 pub(crate) fn in_page(body: &[u8], base: &str, port: u16) -> Vec<String> {
-    let text = String::from_utf8_lossy(body);
-    let parts = || text.split(['"', '\'', '`']);
-
-    // Any word could be a relative path, so only that of an anchor counts.
-    let references = parts().zip(parts().skip(1)).filter(|(before, quoted)| {
-        quoted.starts_with('/') || quoted.starts_with("http://") || before.ends_with("href=")
+    let references = html::tokens(body).flat_map(|token| match token {
+        Token::StartTag(tag) => {
+            let mut attributes = html::attributes(&tag);
+            // Any word could be a relative path, so only that of an anchor counts.
+            let anchor =
+                attributes.remove("href").filter(|href| !href.is_empty() && !href.starts_with('#'));
+            let others = attributes.values().flat_map(|value| absolute_paths(value.split(QUOTES)));
+            anchor.into_iter().chain(others).collect()
+        }
+        // JSON has no entities, so a text is read as it is written.
+        Token::String(text) | Token::Comment(text) => {
+            let source = body.get(text.span.start..text.span.end).unwrap_or_default();
+            absolute_paths(String::from_utf8_lossy(source).split(QUOTES).skip(1))
+        }
+        _ => Vec::new(),
     });
+
     let mut seen = BTreeSet::new();
     references
-        .filter_map(|(_, quoted)| resolve(quoted, base, port))
+        .filter_map(|reference| resolve(&reference, base, port))
         .filter(|path| !is_asset(path) && seen.insert(path.clone()))
         .take(MAX_LINKS)
         .collect()
+}
+
+fn absolute_paths<'a>(parts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    parts
+        .filter(|part| part.starts_with('/') || part.starts_with("http://"))
+        .map(String::from)
+        .collect()
+}
+
+/// Splits a word of a shell's command into a host and a path. It is not yet a URL: its scheme may be missing, and its port may be a
+/// variable.
+fn split_url(word: &str) -> (&str, &str) {
+    let rest = word.strip_prefix("http://").unwrap_or(word);
+    rest.find('/').map_or((rest, "/"), |start| rest.split_at(start))
 }
 
 /// Returns the paths of the URLs in the command of a health check.
@@ -114,6 +135,21 @@ mod tests {
             in_page(page.as_bytes(), "/dir/page", 8000),
             ["/a?x=1&y=2", "/dir/b", "/c", "/api/f"]
         );
+    }
+
+    #[test]
+    fn links_are_resolved_as_a_browser_does() {
+        let page = r#"<a href="../up"> <A HREF=bare> <a href="?page=2"> <a href="/caf&eacute;?a=1&#38;b=2"> <a href="../../../top">"#;
+        assert_eq!(
+            in_page(page.as_bytes(), "/a/b/page", 80),
+            ["/a/up", "/a/b/bare", "/a/b/page?page=2", "/caf%C3%A9?a=1&b=2", "/top"]
+        );
+    }
+
+    #[test]
+    fn links_in_json_have_no_entities() {
+        let index = br#"{"next": "/items?a=1&copy=2", "one": "/items/{id}"}"#;
+        assert_eq!(in_page(index, "/", 80), ["/items?a=1&copy=2"]);
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
     rc::{Rc, Weak},
     time::Duration,
 };
@@ -13,6 +12,7 @@ use sim_history::operations::Call;
 use super::{
     api::{Api, FORBIDDEN, NOT_FOUND, UNAUTHORIZED, describe},
     client::{Client, NoReply},
+    cookies::Cookies,
     endpoint::{Template, has_placeholder},
     values,
 };
@@ -33,19 +33,12 @@ const MAX_ERRORS: u32 = 5;
 #[derive(Clone, Default, PartialEq)]
 struct Credentials {
     token: Option<String>,
-    cookies: BTreeMap<String, String>,
+    cookies: Cookies,
 }
 
 impl Credentials {
-    fn add_cookies(&mut self, reply: &Reply) {
-        for cookie in &reply.cookies {
-            let pair = cookie.split(';').next().and_then(|pair| pair.split_once('='));
-            self.cookies.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        }
-    }
-
     /// Returns the headers that every request has, unless the test replaces them.
-    fn headers(&self, api: &Api) -> Vec<(String, String)> {
+    fn headers(&self, api: &Api, now: Duration) -> Vec<(String, String)> {
         let mut headers = vec![
             ("Host".to_owned(), format!("localhost:{}", api.address.port)),
             ("Accept".to_owned(), "*/*".to_owned()),
@@ -55,10 +48,7 @@ impl Credentials {
         if let Some(token) = self.token.as_ref().filter(|_| !is_placed) {
             headers.push(("Authorization".to_owned(), format!("Bearer {token}")));
         }
-        if !self.cookies.is_empty() {
-            let pairs = self.cookies.iter().map(|(name, value)| format!("{name}={value}"));
-            headers.push(("Cookie".to_owned(), Vec::from_iter(pairs).join("; ")));
-        }
+        headers.extend(self.cookies.header(now).map(|pairs| ("Cookie".to_owned(), pairs)));
         headers
     }
 
@@ -73,7 +63,7 @@ impl Credentials {
         of_endpoint.retain(|_, value| self.token.is_some() || !has_placeholder(value, "token"));
 
         let arguments = arguments.clone().with("token", self.token.clone().unwrap_or_default());
-        let bytes = request.encode(&of_endpoint, &self.headers(api), &arguments);
+        let bytes = request.encode(&of_endpoint, &self.headers(api, client.now()), &arguments);
         client.send(&api.address, bytes.map_err(NoReply::Unsent)?).await
     }
 }
@@ -105,7 +95,9 @@ async fn log_in(
         let reply = credentials.send(step, &arguments, api, client).await;
         let reply = reply.map_err(|cause| failure(&cause))?;
         statuses.push(reply.status);
-        credentials.add_cookies(&reply);
+        for header in &reply.cookies {
+            credentials.cookies.set(header, client.now());
+        }
         credentials.token = token_in(&reply, api.token.as_deref()).or(credentials.token);
 
         let is_last = index + 1 == api.login.len();

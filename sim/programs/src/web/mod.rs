@@ -8,8 +8,10 @@
 pub(crate) mod api;
 mod checker;
 pub(crate) mod client;
+mod cookies;
 pub(crate) mod endpoint;
 pub(crate) mod exploration;
+mod html;
 pub(crate) mod links;
 mod login;
 pub(crate) mod openapi;

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use quick_xml::{
-    Reader,
-    events::{BytesStart, Event},
-};
+use html5gum::Token;
 use serde_json::{Map, Value, json};
 use sim_linux::launch::placeholders::literal;
 
 use super::{bodies::FORM, document::Document, suggestions::Suggestions};
-use crate::web::links;
+use crate::web::{html, links};
 
 /// A page with a form in each row has many that are alike.
 const MAX_FORMS: usize = 4;
@@ -29,14 +26,6 @@ struct Form {
 /// Forms by the paths of their actions.
 #[derive(Default)]
 pub(in crate::web) struct Forms(BTreeMap<String, Form>);
-
-/// Returns the attributes of a tag, by their names in lower case.
-fn attributes_of(tag: &BytesStart<'_>) -> BTreeMap<String, String> {
-    let attributes = tag.html_attributes().map_while(Result::ok);
-    attributes
-        .map(|attribute| (attribute.key.0.to_ascii_lowercase(), attribute.value.into_owned()))
-        .collect()
-}
 
 /// Returns the schema of an input. The error is that of a form which a load cannot send.
 fn schema_of(input: &BTreeMap<String, String>) -> Result<Option<Value>, ()> {
@@ -59,33 +48,28 @@ fn schema_of(input: &BTreeMap<String, String>) -> Result<Option<Value>, ()> {
     }))
 }
 
-/// Returns the action and the fields of the form with which some HTML begins, if it sends a POST.
-fn read_form(html: &str) -> Option<(String, Map<String, Value>)> {
-    let mut reader = Reader::from_str(html);
-    reader.config_mut().check_end_names = false;
-    reader.config_mut().allow_unmatched_ends = true;
-    reader.config_mut().allow_dangling_amp = true;
-
-    let mut action = None;
+/// Reads the fields of a form, up to its end tag. Returns `None` if a load cannot send it.
+fn read_fields(
+    tokens: &mut impl Iterator<Item = Token<usize>>,
+    start: usize,
+) -> Option<Map<String, Value>> {
     let mut fields = Map::new();
     let mut open_select = None;
     loop {
-        let tag = match reader.read_event() {
-            Ok(Event::Start(tag) | Event::Empty(tag)) => tag,
-            Ok(Event::Eof) | Err(_) => return Some((action?, fields)),
-            Ok(_) => continue,
+        let tag = match tokens.next()? {
+            Token::StartTag(tag) => tag,
+            Token::EndTag(tag) if tag.name == b"form" => {
+                return (tag.span.start - start <= MAX_FORM_BYTES).then_some(fields);
+            }
+            _ => continue,
         };
 
-        let mut attributes = attributes_of(&tag);
+        let attributes = html::attributes(&tag);
         let name = attributes.get("name").cloned();
-        match tag.name().0.to_ascii_lowercase().as_str() {
-            "form" if attributes.get("method")?.eq_ignore_ascii_case("post") => {
-                action = Some(attributes.remove("action").unwrap_or_default());
-            }
-            "form" => return None,
-            "input" | "textarea" => fields.extend(name.zip(schema_of(&attributes).ok()?)),
-            "select" => open_select = name,
-            "option"
+        match tag.name.as_slice() {
+            b"input" | b"textarea" => fields.extend(name.zip(schema_of(&attributes).ok()?)),
+            b"select" => open_select = name,
+            b"option"
                 if let Some(value) = attributes.get("value").filter(|value| !value.is_empty()) =>
             {
                 fields.extend(open_select.take().map(|name| (name, json!({"enum": [value]}))));
@@ -96,23 +80,24 @@ fn read_form(html: &str) -> Option<(String, Map<String, Value>)> {
 }
 
 impl Forms {
-    /// Adds those of a page that have a field for a text or a number.
+    /// Adds those of a page that send a POST, and have a field for a text or a number.
     pub(in crate::web) fn add(&mut self, body: &[u8], page: &str, port: u16) {
-        let html = String::from_utf8_lossy(body);
-        let lower_case = html.to_ascii_lowercase();
-
-        for (start, _) in lower_case.match_indices("<form").take(8 * MAX_FORMS) {
-            let length =
-                lower_case[start..].find("</form").filter(|length| *length <= MAX_FORM_BYTES);
-            let Some((action, fields)) =
-                length.and_then(|length| read_form(&html[start..start + length]))
-            else {
-                continue;
+        let mut tokens = html::tokens(body);
+        while self.0.len() < MAX_FORMS
+            && let Some(token) = tokens.next()
+        {
+            let tag = match token {
+                Token::StartTag(tag) if tag.name == b"form" => tag,
+                _ => continue,
             };
+            let attributes = html::attributes(&tag);
+            let text = |name: &str| attributes.get(name).map_or("", String::as_str);
 
-            let path = links::resolve(if action.is_empty() { page } else { &action }, page, port);
-            let has_input = fields.values().any(|schema| schema.get("type").is_some());
-            if let Some(path) = path.filter(|_| has_input && self.0.len() < MAX_FORMS) {
+            if text("method").eq_ignore_ascii_case("post")
+                && let Some(path) = links::resolve(text("action"), page, port)
+                && let Some(fields) = read_fields(&mut tokens, tag.span.start)
+                && fields.values().any(|schema| schema.get("type").is_some())
+            {
                 self.0.entry(path).or_insert(Form { page: page.into(), fields });
             }
         }
@@ -142,5 +127,20 @@ impl Forms {
             candidate.is_form = true;
         }
         suggestions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn form_has_decoded_entities_and_a_relative_action() {
+        let page = r#"<FORM method=POST action="../notes?a=1&amp;b=2"><input name="title">
+            <input type="hidden" name="kind" value="R&amp;D &#8211; &euro;"></FORM>"#;
+        let mut forms = Forms::default();
+        forms.add(page.as_bytes(), "/app/new/", 80);
+
+        assert_eq!(forms.0["/app/notes?a=1&b=2"].fields["kind"], json!({"enum": ["R&D – €"]}));
     }
 }
