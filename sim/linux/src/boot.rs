@@ -21,16 +21,18 @@ use super::{
             dentries::Anchor,
             location::{Location, within},
         },
-        routines::{
-            loading::{Executable, ExecutionError},
-            paths::LastLink,
-            system_files::SystemFile,
-        },
         state::Kernel,
     },
     platform::{MappingSource, REAL_DESCRIPTOR},
 };
-use crate::supervision::{Capture, Launch, Mode, ProcessArguments};
+use crate::{
+    kernel::routines::{
+        files::paths::LastLink,
+        processes::loading::{Executable, ExecutionError},
+        system::system_files::SystemFile,
+    },
+    supervision::{Capture, Launch, Mode, ProcessArguments},
+};
 
 /// Our ends of the standard input and output of a client program. A container may have an input that stays silent.
 #[derive(Default)]

@@ -22,17 +22,16 @@ use super::{
         watches::Watches,
     },
     ipc::{IpcTable, Segment, SemaphoreSet},
-    jvm::thread_dump::DumpedThread,
     memory::{limit::memory_limit, page_cache::PageCache},
     net::stack::NetworkStack,
     recorder::Recorder,
     threads::{process::INIT_ID, table::Threads},
-    traced_jvm::TracedJvm,
-    watch::Watch,
 };
 use crate::{
     abi::{Id, SECOND_NS},
     platform::Session,
+    races::watch::Watch,
+    runtimes::jvm::{thread_dump::DumpedThread, traced::TracedJvm},
     supervision::Launch,
 };
 

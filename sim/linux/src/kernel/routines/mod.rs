@@ -1,37 +1,11 @@
 //! The routines that involve several subsystems. They hold no state, and act for the current thread.
+//!
+//! The files here concern every call, and each directory has one subject.
 
 pub(crate) mod call;
-mod call_sites;
-mod conflicts;
-mod cores;
-mod crashes;
-mod delays;
-mod descriptors;
-mod event_loops;
-mod execution;
-mod explanations;
-mod goroutines;
-mod hangs;
-pub(crate) mod inodes;
-mod java_hangs;
-mod lifecycle;
+pub(crate) mod files;
 mod limits;
-mod lines;
-pub(crate) mod loading;
-pub(crate) mod paths;
-pub(crate) mod permissions;
-mod preemption;
-pub(crate) mod process_files;
-mod process_status;
-mod recording;
-mod robust_mutexes;
-mod runtimes;
-mod sdk;
-mod sharing;
-mod stacks;
-mod stalls;
-pub(crate) mod system_files;
-mod terminals;
+pub(crate) mod processes;
+pub(crate) mod system;
 mod tracing;
 pub(crate) mod user_memory;
-mod watching;

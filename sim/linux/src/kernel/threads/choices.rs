@@ -8,7 +8,7 @@ use zerocopy::IntoBytes as _;
 
 use crate::abi::Id;
 
-pub(super) struct Choices {
+pub(crate) struct Choices {
     seed: u64,
     stream: u64,
     waits: u64,
@@ -16,7 +16,7 @@ pub(super) struct Choices {
 }
 
 impl Choices {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { seed, stream: 0, waits: 0, position: 0 }
     }
 
@@ -25,7 +25,7 @@ impl Choices {
         Self { stream: u64::from(index) + 1, ..Self::new(self.seed) }
     }
 
-    pub(super) fn seed(&self) -> u64 {
+    pub(crate) fn seed(&self) -> u64 {
         self.seed
     }
 
@@ -34,7 +34,7 @@ impl Choices {
         self.position = 0;
     }
 
-    pub(super) fn draw_below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn draw_below(&mut self, bound: u64) -> u64 {
         self.position += 1;
         xxh3_64_with_seed([self.stream, self.waits, self.position].as_bytes(), self.seed) % bound
     }

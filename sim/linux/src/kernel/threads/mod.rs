@@ -1,6 +1,6 @@
 //! Threads and processes. The program sees only ids of ours.
 
-mod choices;
+pub(crate) mod choices;
 mod family;
 mod job_control;
 pub(crate) mod limits;
@@ -8,7 +8,6 @@ mod pace;
 pub(crate) mod process;
 pub(crate) mod scheduler;
 pub(crate) mod signals;
-pub(crate) mod stalls;
 pub(crate) mod table;
 pub(crate) mod thread;
 pub(crate) mod timers;

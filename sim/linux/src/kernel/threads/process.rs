@@ -10,9 +10,7 @@ use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
 use zerocopy::FromZeros as _;
 
-use super::{
-    limits::Limits, stalls::breakpoints::Breakpoints, thread::ThreadAttributes, timers::PosixTimer,
-};
+use super::{limits::Limits, thread::ThreadAttributes, timers::PosixTimer};
 use crate::{
     abi::{CloneFlags, Id, SaFlags, SignalAction, SignalSet, WaitPidFlag},
     kernel::{
@@ -24,6 +22,7 @@ use crate::{
         pending::SignalQueue,
     },
     platform::LoadedProgram,
+    races::stalls::breakpoints::Breakpoints,
 };
 
 /// The parent of orphans that no subreaper adopts. Only in a container is it a process of the program.

@@ -19,7 +19,6 @@ use syscalls::Sysno;
 
 use super::{
     pace::{CALL_NS, Pace},
-    stalls::{odds::Odds, passes::EndedCall},
     table::Threads,
     thread::{FutexKey, Precedence, Progress, State, Thread, Wait, YIELDED},
 };
@@ -29,6 +28,7 @@ use crate::{
         clock::{Clock, TIMER_SLACK_NS},
         recorder::Recorder,
     },
+    races::stalls::{odds::Odds, passes::EndedCall},
     supervision::wait_loop::LoopHead,
 };
 

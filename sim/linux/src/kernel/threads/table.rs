@@ -8,7 +8,6 @@ use super::{
     choices::Choices,
     pace::Repetition,
     process::{INIT_ID, Process},
-    stalls::{odds::Odds, source::Stalls},
     thread::{Thread, ThreadAttributes},
     wait_loops::KnownLoops,
 };
@@ -16,6 +15,7 @@ use crate::{
     abi::{Id, Selection, Ucred},
     kernel::{credentials::Credentials, fs::location::FileKey, memory::address_space::Backing},
     platform::Tracee,
+    races::{stalls::odds::Odds, state::Stalls},
     supervision::Launch,
 };
 

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use libc::{SCHED_OTHER, c_int};
 
-use super::{choices::Choices, pace::Pace, stalls::passes::Position, wait_loops::Stretch};
+use super::{choices::Choices, pace::Pace, wait_loops::Stretch};
 use crate::{
     abi::{Fd, Id, RobustList, SignalSet, Timespec, UserPtr},
     kernel::{
@@ -12,6 +12,7 @@ use crate::{
         fs::locks::AwaitedRange, memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
+    races::stalls::passes::Position,
     trace::TracedCall,
 };
 

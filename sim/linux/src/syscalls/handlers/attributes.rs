@@ -22,9 +22,8 @@ use crate::{
         },
         routines::{
             call::{OK, Outcome},
-            paths::LastLink,
-            permissions::clear_set_ids,
-            system_files::SystemFile,
+            files::{paths::LastLink, permissions::clear_set_ids},
+            system::system_files::SystemFile,
         },
         state::Kernel,
     },

@@ -8,7 +8,7 @@ use crate::{
         fs::location::within,
         routines::{
             call::{Outcome, Reply},
-            paths::LastLink,
+            files::paths::LastLink,
         },
         state::Kernel,
     },

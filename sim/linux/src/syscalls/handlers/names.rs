@@ -15,7 +15,7 @@ use crate::{
         },
         routines::{
             call::{OK, Outcome, value},
-            paths::{Ending, LastLink},
+            files::paths::{Ending, LastLink},
         },
         state::Kernel,
     },

@@ -27,8 +27,8 @@ use crate::{
         },
         routines::{
             call::{OK, Outcome, value},
-            paths::LastLink,
-            system_files::SystemFile,
+            files::paths::LastLink,
+            system::system_files::SystemFile,
         },
         state::Kernel,
         threads::thread::Wait,

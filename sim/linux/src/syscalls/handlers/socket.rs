@@ -20,7 +20,7 @@ use crate::{
         net::interfaces::Interface,
         routines::{
             call::{OK, Outcome, value},
-            paths::LastLink,
+            files::paths::LastLink,
         },
         socket::{state::Socket, transport::Name},
         state::Kernel,

@@ -18,7 +18,7 @@ use crate::{
         },
         routines::{
             call::{OK, Outcome, value},
-            paths::LastLink,
+            files::paths::LastLink,
         },
         state::Kernel,
     },

@@ -1,0 +1,264 @@
+//! The names of [the two events](crate::races::explanation::event_order) whose order a stall has decided. Finding them only
+//! reads, so an explained run is the same as any other.
+//!
+//! An event loop is the main thread of a process, with an epoll of its own. Other threads that wait on one belong to a runtime, such as
+//! Go's scheduler or the compiler of V8, whose events mean nothing to the user.
+
+use std::{net::SocketAddr, rc::Rc};
+
+use libc::SOCK_STREAM;
+use syscalls::Sysno;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::event_order::{Delay, Event, EventLoop, EventOrder};
+use crate::{
+    abi::{Address, EpollFlags, Id, SignalSet},
+    kernel::{
+        file::{
+            description::Description,
+            epoll::{Epoll, Member},
+            eventfd::EventFd,
+            timerfd::TimerFd,
+        },
+        socket::state::Socket,
+        state::Kernel,
+    },
+    supervision::stall::{NoteKind, Place},
+};
+
+/// The addresses of an internet socket.
+struct Endpoint {
+    local: SocketAddr,
+    peer: Option<SocketAddr>,
+    is_stream: bool,
+}
+
+impl Endpoint {
+    fn of(description: &Description) -> Option<Self> {
+        let socket = description.downcast::<Socket>()?;
+        let Address::Internet(local) = socket.transport.local_address() else { return None };
+        let peer = socket.transport.peer_address().and_then(|peer| peer.internet().ok());
+        Some(Self { local, peer, is_stream: socket.kind() == SOCK_STREAM })
+    }
+
+    /// Returns whether one of these is a listener with its port.
+    fn is_accepted(&self, members: &[Member]) -> bool {
+        let mut others = members.iter().filter_map(|member| Self::of(&member.description));
+        others.any(|other| other.peer.is_none() && other.local.port() == self.local.port())
+    }
+}
+
+/// Names the event of one of an epoll's members, or its next input if it has none.
+fn event_of(member: &Member, members: &[Member]) -> Event {
+    let Member { fd, description, events } = member;
+    if let Some(endpoint) = Endpoint::of(description) {
+        Event::Network(describe_traffic(&endpoint, member, members))
+    } else if description.downcast::<EventFd>().is_some() {
+        Event::WakeUp(None)
+    } else if description.downcast::<TimerFd>().is_some() {
+        Event::Local(format!("the timer of descriptor {} fires", fd.0))
+    } else if *events == EpollFlags::EPOLLOUT {
+        Event::Local(format!("descriptor {} is ready for output", fd.0))
+    } else {
+        Event::Local(format!("input on descriptor {} arrives", fd.0))
+    }
+}
+
+fn describe_traffic(endpoint: &Endpoint, member: &Member, members: &[Member]) -> String {
+    let Member { description, events, .. } = member;
+    let peer = match endpoint.peer {
+        _ if !endpoint.is_stream => return format!("a datagram for {} arrives", endpoint.local),
+        None => return format!("a connection to {} arrives", endpoint.local),
+        Some(peer) => peer,
+    };
+    let (message, connection) = if endpoint.is_accepted(members) {
+        ("request", format!("a client's connection to {}", endpoint.local))
+    } else {
+        ("reply", format!("the connection to {peer}"))
+    };
+
+    if *events == EpollFlags::EPOLLOUT {
+        format!("{connection} is ready for output")
+    } else if !events.is_empty() && description.file().unread() == 0 {
+        format!("{connection} ends")
+    } else {
+        format!("the {message} on {connection} arrives")
+    }
+}
+
+/// Returns the event of the first member that is ready.
+fn ready_input(members: &[Member]) -> Option<Event> {
+    members.iter().find(|member| !member.events.is_empty()).map(|member| event_of(member, members))
+}
+
+fn members_of(epoll: &Description, pending: SignalSet) -> Vec<Member> {
+    epoll.downcast::<Epoll>().map(|epoll| epoll.members(pending)).unwrap_or_default()
+}
+
+impl Kernel {
+    fn event_order(&mut self) -> Option<&mut EventOrder> {
+        Some(&mut self.threads.stalls.explanation.as_mut()?.event_order)
+    }
+
+    fn event_loop(&mut self, id: Id) -> Option<&mut EventLoop> {
+        self.event_order()?.loops.get_mut(&id)
+    }
+
+    /// Notes that a thread begins a stall.
+    pub(crate) fn explain_delay(&mut self, id: Id, place: &Place, length: u64) {
+        let now = self.clock.now();
+        let process = self.existing_thread(id).process();
+        self.report_with_guess(id);
+
+        let Some(order) = self.event_order() else { return };
+        let precedes_wait = matches!(place, Place::Call(name) if name == Sysno::epoll_ctl.name());
+        order
+            .delays
+            .insert(id, Delay { process, uptimes: now..=now + length, precedes_wait, early: None });
+    }
+
+    /// Notes an attempt of the current thread to wait on an epoll, before that takes its events.
+    pub(crate) fn explain_epoll_wait(&mut self, epoll: &Rc<Description>, timeout: Option<u64>) {
+        let id = self.threads.thread_id();
+        let is_main = id == self.threads.process_id();
+        let Some(order) = self.event_order() else { return };
+        if !is_main {
+            order.shared_epolls.insert(epoll.number());
+        }
+        if order.shared_epolls.contains(&epoll.number()) {
+            return;
+        }
+
+        // As it exits, Node polls the loop of another of its parts.
+        let own = order.loops.entry(id).or_default();
+        let known = own.epoll.upgrade().map(|known| known.number());
+        if timeout == Some(0) && known.is_some_and(|known| known != epoll.number()) {
+            return;
+        }
+
+        own.epoll = Rc::downgrade(epoll);
+        if known.is_none() {
+            let is_opaque = self.stack(id).is_empty();
+            self.event_loop(id).expect("it has just been added").is_opaque = is_opaque;
+        }
+        if self.progress().parked.is_none() {
+            self.begin_iteration(id, timeout);
+        }
+
+        let now = self.clock.now();
+        self.event_loop(id).expect("it has been added").latest_attempt = now;
+        if let Some(input) = ready_input(&members_of(epoll, self.threads.pending().set())) {
+            self.deliver_event(id, &input);
+        } else if self.progress().deadline.is_some_and(|deadline| deadline <= now)
+            && let Some(timer) = self.event_loop(id).and_then(|own| own.timer.take())
+        {
+            self.deliver_event(id, &Event::Timeout(timer.length_ms));
+        }
+    }
+
+    /// Reports the events that a thread's loop will not get, because its process ends.
+    pub(crate) fn explain_end_of_loop(&mut self, id: Id) {
+        self.begin_iteration(id, None);
+
+        let Some(order) = self.event_order() else { return };
+        let is_own = |delay: &Delay| delay.early.as_ref().is_some_and(|(thread, _)| *thread == id);
+        let own = order.delays.iter().filter(|(_, delay)| is_own(delay));
+        for stalled in Vec::from_iter(own.map(|(stalled, _)| *stalled)) {
+            self.report_with_guess(stalled);
+        }
+    }
+
+    fn begin_iteration(&mut self, id: Id, timeout: Option<u64>) {
+        let now = self.clock.now();
+        if let Some(order) = self.event_order() {
+            order.begin_iteration(id, now, timeout);
+        }
+    }
+
+    /// Offers an event of a loop to each stall, as its early or its late one.
+    fn deliver_event(&mut self, id: Id, event: &Event) {
+        let now = self.clock.now();
+        let explanation = self.threads.stalls.explanation.as_mut().expect("the run is explained");
+
+        let mut complete = Vec::new();
+        for (stalled, delay) in &mut explanation.event_order.delays {
+            if *stalled != id && delay.uptimes.contains(&now) {
+                delay.offer(id, event);
+            } else if delay.early.as_ref().is_some_and(|(thread, _)| *thread == id)
+                && !event.is_timer()
+            {
+                complete.push(*stalled);
+            }
+        }
+
+        // Without a stall, the last events are the only clue.
+        if explanation.has_switches && explanation.event_order.loops[&id].is_opaque {
+            let text = format!("in the event loop of thread {id}, {event}");
+            self.recorder.note_order(NoteKind::Switch(xxh3_64(text.as_bytes())), text);
+        }
+        for stalled in complete {
+            self.report_order(stalled, Some(event.clone()));
+        }
+    }
+
+    /// Ends the delay of a thread, if it has one, although its late event has not come.
+    fn report_with_guess(&mut self, stalled: Id) {
+        let late = self.awaited_input(stalled);
+        self.report_order(stalled, late);
+    }
+
+    /// Returns the input that a stalled thread most likely owes to the loop of its early event.
+    fn awaited_input(&self, stalled: Id) -> Option<Event> {
+        let order = &self.threads.stalls.explanation.as_ref()?.event_order;
+        let delay = order.delays.get(&stalled)?;
+        let (thread, _) = delay.early.as_ref()?;
+        let epoll = order.loops.get(thread)?.epoll.upgrade();
+        let members =
+            epoll.map(|epoll| members_of(&epoll, SignalSet::default())).unwrap_or_default();
+
+        // A connection leads to the stalled process if that has its other end, or the listener that will accept it.
+        let descriptors = &self.threads.find_process(delay.process)?.descriptors;
+        let endpoints =
+            descriptors.iter().filter_map(|(_, descriptor)| Endpoint::of(&descriptor.description));
+        let ports = Vec::from_iter(endpoints.map(|endpoint| endpoint.local.port()));
+        let leads_there = |member: &&Member| {
+            Endpoint::of(&member.description).is_some_and(|endpoint| {
+                !endpoint.is_accepted(&members)
+                    && endpoint.peer.is_some_and(|peer| ports.contains(&peer.port()))
+            })
+        };
+        let reply = members.iter().rfind(leads_there).map(|member| event_of(member, &members));
+
+        if stalled == *thread {
+            ready_input(&members).or(reply)
+        } else if delay.process == *thread {
+            Some(Event::WakeUp(None))
+        } else {
+            let clause = format!("the output or the exit of process {} arrives", delay.process);
+            reply.or(Some(Event::Local(clause)))
+        }
+    }
+
+    /// Ends the delay of a thread, and reports its two events if it has both.
+    fn report_order(&mut self, stalled: Id, late: Option<Event>) {
+        let delay = self.event_order().and_then(|order| order.delays.remove(&stalled));
+        let Some(Delay { process, early: Some((thread, early)), .. }) = delay else { return };
+        let is_opaque = self.event_loop(thread).is_some_and(|own| own.is_opaque);
+
+        let late = match late {
+            None => return,
+            // Within one process, frames say more than a wake-up.
+            Some(Event::WakeUp(_) | Event::Local(_)) if process == thread && !is_opaque => return,
+            Some(Event::WakeUp(_)) if process == thread && stalled != thread => {
+                Event::WakeUp(Some(stalled))
+            }
+            Some(late) => late,
+        };
+
+        // Two events with one name have no order that a user could see.
+        if early != late {
+            let text = format!("in the event loop of thread {thread}, {early} before {late}");
+            self.recorder.note_order(NoteKind::Meanwhile(stalled), text);
+        }
+    }
+}

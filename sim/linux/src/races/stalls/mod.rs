@@ -1,0 +1,10 @@
+//! The counts and the draws that decide on stalls. They know no kernel.
+
+pub(crate) mod breakpoints;
+pub(crate) mod delays;
+pub(crate) mod lines;
+pub(crate) mod listed;
+pub(crate) mod odds;
+pub(crate) mod passes;
+pub(crate) mod sites;
+mod strategy;
