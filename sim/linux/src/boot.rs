@@ -73,8 +73,11 @@ pub(crate) fn load_program(kernel: &mut Kernel, program: &ProcessArguments) -> R
 
     let arguments = kernel.store_strings(&program.words, &[]).map_err(unrunnable)?;
     let environment = kernel.store_strings(&program.environment, &[]).map_err(unrunnable)?;
-    let arguments =
-        kernel.add_java_agent(executable, arguments, environment).map_err(unrunnable)?;
+    let arguments = kernel
+        .with_observer(|observer, kernel| {
+            observer.amend_arguments(kernel, executable, arguments, environment)
+        })
+        .map_err(unrunnable)?;
     let loaded = match &program.original {
         Some(original) => load_original(kernel, executable, original, arguments, environment),
         None => kernel.execute(executable, arguments, environment, None),

@@ -34,7 +34,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 12] = [
+const LAYERS: [(&str, &str, &str); 13] = [
     (
         "kv/src",
         "core",
@@ -71,13 +71,14 @@ const LAYERS: [(&str, &str, &str); 12] = [
     (
         "sim/linux/src",
         "",
-        "supervision < abi code < platform trace < debugger kernel < boot syscalls < supervisor < launch",
+        "supervision < abi code < platform trace < debugger kernel < boot stacks syscalls < races < runtimes < diagnostics < supervisor < launch",
     ),
     (
         "sim/linux/src",
         "kernel",
-        "jvm sdk_messages watch < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors socket < threads traced_jvm < state < routines",
+        "sdk_messages < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors notice socket < threads < state < routines",
     ),
+    ("sim/linux/src", "races", "stalls < explanation tasks watch < state < holds < stalling < places"),
     ("sim/linux/src", "syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.

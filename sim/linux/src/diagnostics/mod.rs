@@ -1,6 +1,6 @@
 //! What a user learns about a process that crashes or hangs.
 
-mod cores;
-mod crashes;
-mod hangs;
-mod java_hangs;
+pub(crate) mod cores;
+pub(crate) mod crashes;
+pub(crate) mod hangs;
+pub(crate) mod java_hangs;

@@ -1,4 +1,5 @@
-//! The emulated kernel of one node.
+//! The emulated kernel of one node. It knows nothing of races or languages: those layers learn what they need as its
+//! [`Observer`](state::Observer).
 //!
 //! Each subsystem owns its state, and imports only from the rows below it.
 //!
@@ -6,13 +7,13 @@
 //! | --- | --- |
 //! | `routines` | The methods of `Kernel`, each of which involves several subsystems |
 //! | `state` | `Kernel`, which holds one of each subsystem |
-//! | `threads`, `traced_jvm` | Threads and processes, their order, and their signals; a JVM's connection to its debugger |
-//! | `descriptors`, `socket` | The descriptors of a process; sockets, the largest kind of file |
+//! | `threads` | Threads and processes, their order, and their signals |
+//! | `descriptors`, `socket`, `notice` | The descriptors of a process; sockets, the largest kind of file; what an observer learns |
 //! | `file` | Open files: one trait, and one type for each kind |
 //! | `memory`, `net`, `ipc` | Shared mappings and the page cache; hosts, ports and interfaces; System V's objects |
 //! | `fs`, `channel` | The tree of paths, with locks and watches; the buffers of pipes |
 //! | `clock`, `entropy`, `pending`, `readiness`, `recorder` | Time, randomness, queues of signals, events, and the output of a step |
-//! | `jvm`, `sdk_messages`, `watch` | The debugger of Java; the messages of Antithesis's SDKs that processes are writing; the notes on single tests |
+//! | `sdk_messages` | The messages of Antithesis's SDKs that processes are writing |
 
 pub(crate) mod channel;
 pub(crate) mod clock;
@@ -24,6 +25,7 @@ pub(crate) mod fs;
 pub(crate) mod ipc;
 pub(crate) mod memory;
 pub(crate) mod net;
+pub(crate) mod notice;
 mod pending;
 pub(crate) mod readiness;
 mod recorder;

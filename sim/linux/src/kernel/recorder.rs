@@ -7,7 +7,6 @@ use std::{
     io::{
         ErrorKind, {self},
     },
-    path::{Path, PathBuf},
     rc::Rc,
     time::Duration,
 };
@@ -37,8 +36,6 @@ use crate::{
 const MAX_LOG_BYTES: usize = 16 << 20;
 /// The output after which a command's step ends, so that it is passed on.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
-/// The maximum number of cores that fatal signals cause in one start. A server may replace crashed workers without end.
-const MAX_CORES: usize = 8;
 /// The output that is kept from the start of a crash report. It holds several lines of the greatest length.
 const MAX_CRASH_REPORT_BYTES: usize = 16 << 10;
 /// The number of distinct refusals, and of distinct limits, that a command reports for one test. It may scan ports, or make names up.
@@ -53,8 +50,8 @@ pub(crate) struct Recorder {
     traces: bool,
     is_command: bool,
     buffered_bytes: usize,
-    /// Whether each write to an output ends its step, so that the caller can react to it.
-    pub(crate) is_unbuffered: bool,
+    /// Whether the caller follows single tests. Each write to an output then ends its step, so that it can react to that.
+    pub(crate) is_watched: bool,
     log_bytes: usize,
     gaps: BTreeSet<String>,
     /// The first limit that has made a call fail.
@@ -69,8 +66,6 @@ pub(crate) struct Recorder {
     commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
     pub(crate) accepts_assertions: bool,
     pub(crate) sdk_messages: SdkMessages,
-    pub(crate) core_prefix: Option<PathBuf>,
-    core_count: usize,
     /// The output since a thread has last begun to handle a fatal signal.
     crash_report: Option<Vec<u8>>,
     /// In a recorded start, the numbers of the step's events and notes that have a time.
@@ -203,7 +198,7 @@ impl Recorder {
     }
 
     pub(crate) fn is_buffer_full(&self) -> bool {
-        self.buffered_bytes >= if self.is_unbuffered { 1 } else { MAX_BUFFERED_BYTES }
+        self.buffered_bytes >= if self.is_watched { 1 } else { MAX_BUFFERED_BYTES }
     }
 
     /// Notes that the program has ended with a wait status.
@@ -220,13 +215,7 @@ impl Recorder {
         }
     }
 
-    /// Returns where the core of a fatal signal goes, if a further one is wanted. That of the main process always is.
-    pub(crate) fn next_core_prefix(&self, is_main: bool) -> Option<&Path> {
-        self.core_prefix.as_deref().filter(|_| is_main || self.core_count < MAX_CORES)
-    }
-
     pub(crate) fn record_core(&mut self, core: Result<CoreFile, String>) {
-        self.core_count += 1;
         self.step.cores.push(core);
     }
 

@@ -1,13 +1,15 @@
 //! The subsystems of one node's kernel.
 
 use std::{
-    collections::BTreeMap,
+    cell::RefCell,
+    rc::Rc,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use harness::guest::{Network, ROOT, Volume};
 use libc::{CLOCK_MONOTONIC, RLIMIT_FSIZE};
+use nix::errno::Errno;
 use sim_image::container::Container;
 
 use super::{
@@ -24,14 +26,13 @@ use super::{
     ipc::{IpcTable, Segment, SemaphoreSet},
     memory::{limit::memory_limit, page_cache::PageCache},
     net::stack::NetworkStack,
+    notice::Notice,
     recorder::Recorder,
     threads::{process::INIT_ID, table::Threads},
 };
 use crate::{
-    abi::{Id, SECOND_NS},
+    abi::{Address, Fd, Id, PathPtr, SECOND_NS, UserPtr},
     platform::Session,
-    races::watch::Watch,
-    runtimes::jvm::{thread_dump::DumpedThread, traced::TracedJvm},
     supervision::Launch,
 };
 
@@ -82,6 +83,25 @@ impl Remains {
     }
 }
 
+/// The layers above the kernel, as far as a call or a signal involves them.
+///
+/// They may use the kernel meanwhile, but for nothing that calls its observer again, such as the delivery of a signal.
+pub(crate) trait Observer {
+    fn notice(&mut self, kernel: &mut Kernel, notice: &Notice<'_>);
+
+    /// Returns the arguments with which the current process executes a program, in place of its own.
+    fn amend_arguments(
+        &mut self,
+        kernel: &mut Kernel,
+        path: &str,
+        arguments: UserPtr<PathPtr>,
+        environment: UserPtr<PathPtr>,
+    ) -> Result<UserPtr<PathPtr>, Errno>;
+
+    /// Connects a socket of the current process, if the address is the observer's own. Returns whether it has.
+    fn accept(&mut self, kernel: &mut Kernel, fd: Fd, address: &Address) -> Result<bool, Errno>;
+}
+
 pub(crate) struct Kernel {
     pub(crate) threads: Threads,
     pub(crate) session: Session,
@@ -103,14 +123,9 @@ pub(crate) struct Kernel {
     pub(crate) network: NetworkStack,
     pub(crate) entropy: Entropy,
     pub(crate) recorder: Recorder,
-    /// Only a command whose single tests are followed has this.
-    pub(crate) watch: Option<Watch>,
     /// Whether it has passed the point from which its processes may be copies of a snapshot, which no cold run confirms.
     pub(crate) has_branched: bool,
-    /// By process.
-    pub(crate) jvms: BTreeMap<Id, TracedJvm>,
-    /// The threads of Java that run the user's code, after a hang has ended the run.
-    pub(crate) dumped_threads: BTreeMap<Id, DumpedThread>,
+    observer: Rc<RefCell<dyn Observer>>,
     last_number: u64,
     remains: Arc<Mutex<Option<Remains>>>,
 }
@@ -123,7 +138,12 @@ impl Kernel {
     }
 
     /// Creates a kernel without a process.
-    pub(crate) fn new(launch: &Launch, volume: Volume, network: Network) -> Self {
+    pub(crate) fn new(
+        launch: &Launch,
+        volume: Volume,
+        network: Network,
+        observer: Rc<RefCell<dyn Observer>>,
+    ) -> Self {
         let point = if launch.container.is_some() { "" } else { ROOT };
         volume.set_quota(launch.resources.max_disk_bytes(), point);
 
@@ -164,19 +184,42 @@ impl Kernel {
             network,
             entropy: Entropy::new(launch.seed),
             recorder: Recorder::default(),
-            watch: None,
             has_branched: false,
-            jvms: BTreeMap::new(),
-            dumped_threads: BTreeMap::new(),
+            observer,
             last_number: 0,
             remains,
         }
+    }
+
+    pub(crate) fn with_observer<T>(
+        &mut self,
+        operation: impl FnOnce(&mut dyn Observer, &mut Self) -> T,
+    ) -> T {
+        let observer = self.observer.clone();
+        operation(&mut *observer.borrow_mut(), self)
+    }
+
+    pub(crate) fn announce(&mut self, notice: &Notice<'_>) {
+        self.with_observer(|observer, kernel| observer.notice(kernel, notice));
     }
 
     /// Returns a new number, for a description, a segment or a mapping.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
+    }
+
+    /// Fires the timers that are due, and wakes the threads whose deadlines have passed. That makes the clock's next
+    /// deadline exact.
+    pub(crate) fn expire(&mut self) {
+        self.clock.clear_deadlines();
+
+        self.page_cache.write_back_if_due(&mut self.clock);
+        self.threads.fire_timers(&mut self.clock);
+        if self.clock.fire_timers() {
+            self.threads.notify();
+        }
+        self.threads.wake_expired(&mut self.clock);
     }
 
     /// Runs an operation of a file, on behalf of the current thread.

@@ -1,8 +1,9 @@
 //! CPython, whose places are the lines that `tracer.py` reports.
 
+use std::collections::BTreeMap;
+
 use syscalls::Sysno;
 
-use super::runtime::Runtime;
 use crate::{
     abi::{Id, PAGE_BYTES},
     code::{Frame, Origin},
@@ -15,7 +16,9 @@ use crate::{
             lines::{LinePass, LineReply},
         },
         stalls::lines::Reporting,
+        state::Races,
     },
+    stacks::threads::Stacks,
 };
 
 /// The upper half of the first argument of the tracer's calls. No real call has such a descriptor, or such a kind of priority.
@@ -35,8 +38,6 @@ const READ_BYTES: u64 = 512;
 const START_DELAY_NS: u64 = 50_000;
 
 const UNKNOWN: &str = "has a Python whose lines get no stalls: it is not CPython 3.9 to 3.14, or other tools have taken all its hooks";
-
-pub(crate) struct CPython;
 
 /// Where the interpreter lets another thread run.
 #[derive(Clone, Copy, PartialEq)]
@@ -65,7 +66,7 @@ struct Label {
 }
 
 fn parse_label(thread: Id, label: &str) -> Option<Label> {
-    let fields = Vec::from_iter(label.split('\n'));
+    let fields = label.split('\n').collect::<Vec<_>>();
     let [origin, switching, name, path, function, number] = fields[..] else { return None };
 
     let origin = if origin == "D" { Origin::Dependency } else { Origin::Project };
@@ -77,87 +78,62 @@ fn parse_label(thread: Id, label: &str) -> Option<Label> {
 }
 
 /// Without its source, any line may have one.
-fn has_call(kernel: &mut Kernel, frame: &Frame) -> bool {
-    kernel.line_text(frame, 0).is_none_or(|text| may_call(&text))
+fn has_call(kernel: &Kernel, stacks: &mut Stacks, frame: &Frame) -> bool {
+    stacks.sources.line_text(&kernel.namespace, frame, 0).is_none_or(|text| may_call(&text))
 }
 
 /// Returns whether a line follows a call or a loop's jump, or has a call of its own. Two other lines are never separated on Linux.
-fn is_near_call(kernel: &mut Kernel, pass: &LinePass) -> bool {
-    let recent = &kernel.existing_thread(pass.thread).position.recent_lines;
-    let Some(previous) = recent.iter().next_back().cloned() else { return true };
+fn is_near_call(kernel: &Kernel, stacks: &mut Stacks, pass: &LinePass) -> bool {
+    let Some(previous) = stacks.recent_lines(pass.thread).next_back().cloned() else { return true };
     let (Some(from), Some(to)) = (previous.line(), pass.frame.line()) else { return true };
 
     let is_straight =
         previous.function == pass.frame.function && from.file == to.file && from.number < to.number;
-    !is_straight || has_call(kernel, &previous) || has_call(kernel, &pass.frame)
+    !is_straight || has_call(kernel, stacks, &previous) || has_call(kernel, stacks, &pass.frame)
 }
 
-/// Handles a report, and returns the reply.
-fn pass_line(kernel: &mut Kernel, address: u64) -> i64 {
-    let label = read_label(kernel, address).unwrap_or_default();
-    if label.is_empty() {
-        kernel.recorder.report(UNKNOWN);
-        kernel.threads.process().breakpoints.borrow_mut().has_line_tracer = false;
-    }
-    let Some(Label { pass, switching, is_assignment }) =
-        parse_label(kernel.threads.thread_id(), &label)
-    else {
-        return IS_HOT;
-    };
-    if is_assignment && switching == Switching::AtCalls && !has_call(kernel, &pass.frame) {
-        return IS_HOT;
+/// Gives the current process its tracer, if it runs Python. It has just created a thread, which has not run.
+pub(crate) fn attach_python_tracer(kernel: &mut Kernel, races: &mut Races, new_thread: Id) {
+    let mut breakpoints = races.tasks.breakpoints(kernel.threads.process_id());
+    if !races.lines.are_traced || breakpoints.is_searched || breakpoints.has_line_tracer {
+        return;
     }
 
-    let LineReply { stall, reporting } = kernel.pass_line(pass, |kernel, pass| {
-        switching == Switching::Anywhere || is_near_call(kernel, pass)
-    });
-    let mut reply = match reporting {
-        Reporting::After(gap) => (gap as i64) << GAP_SHIFT,
-        Reporting::Never => IS_HOT,
-    };
+    // The functions that queue the tracer may have breakpoints.
+    let tracee = &kernel.threads.thread().tracee;
+    let attachment = breakpoints.while_hidden(tracee, || tracee.attach_python_tracer());
+    breakpoints.is_searched = attachment != Attachment::Postponed;
+    breakpoints.has_line_tracer = attachment == Attachment::Pending;
 
-    let process = kernel.threads.process_id();
-    let lines = &mut kernel.threads.stalls.lines;
-    if lines.revisions.insert(process, lines.revision) != Some(lines.revision) {
-        reply |= FORGETS;
+    if attachment == Attachment::Pending {
+        races.lines.has_tracer = true;
+        kernel.threads.delay_thread(new_thread, &mut kernel.clock, START_DELAY_NS);
     }
-    if stall.is_some() {
-        reply |= STALLS;
-    }
-    kernel.threads.thread().position.due_stall = stall;
-    reply
 }
 
-impl Runtime for CPython {
-    fn add_thread(&self, kernel: &mut Kernel, new_thread: Id) {
-        let (thread, process, stalls) = kernel.threads.with_stalls();
-        let mut breakpoints = process.breakpoints.borrow_mut();
-        if !stalls.lines.are_traced || breakpoints.is_searched || breakpoints.has_line_tracer {
-            return;
-        }
+#[derive(Default)]
+pub(crate) struct PythonTracers {
+    /// The revision of the lines that each process has seen.
+    revisions: BTreeMap<Id, u64>,
+}
 
-        // The functions that queue the tracer may have breakpoints.
-        let tracee = &thread.tracee;
-        let attachment = breakpoints.while_hidden(tracee, || tracee.attach_python_tracer());
-        breakpoints.is_searched = attachment != Attachment::Postponed;
-        breakpoints.has_line_tracer = attachment == Attachment::Pending;
-        drop(breakpoints);
-
-        if attachment == Attachment::Pending {
-            stalls.lines.has_tracer = true;
-            kernel.threads.delay_thread(new_thread, &mut kernel.clock, START_DELAY_NS);
-        }
-    }
-
-    fn intercept(&self, kernel: &mut Kernel) -> Passage {
+impl PythonTracers {
+    /// Handles the call at which the current thread has stopped, if its tracer has made that. Such a call is not part of the run, so it
+    /// takes no time and draws nothing from the scheduler.
+    pub(crate) fn intercept(
+        &mut self,
+        kernel: &mut Kernel,
+        stacks: &mut Stacks,
+        races: &mut Races,
+    ) -> Passage {
         let call = kernel.threads.thread().tracee.call();
         let [first, second, ..] = call.arguments.map(|argument| u64::from(argument as u32));
-        if first & !0xffff != TAG || !kernel.threads.stalls.lines.has_tracer {
+        if first & !0xffff != TAG || !races.lines.has_tracer {
             return Passage::IsOther;
         }
 
         if call.number == Sysno::getpriority as u64 {
-            let reply = pass_line(kernel, (first & 0xffff) << 31 | second);
+            let reply = self.pass_line(kernel, stacks, races, (first & 0xffff) << 31 | second);
 
             // A result below zero would be an error, so the reply is negated.
             kernel.threads.thread().tracee.set_result(PRIORITY_BASE + reply);
@@ -167,14 +143,55 @@ impl Runtime for CPython {
             return Passage::IsOther;
         }
 
-        let thread = kernel.threads.thread();
-        thread.tracee.set_result(0);
-        let Some(stall) = thread.position.due_stall.take() else { return Passage::GoesOn };
-        kernel.stall(stall);
+        kernel.threads.thread().tracee.set_result(0);
+        let due = races.tasks.places(kernel.threads.thread_id()).due_stall.take();
+        let Some(stall) = due else { return Passage::GoesOn };
+        races.stall(kernel, stacks, stall);
         Passage::Stalls
     }
 
-    fn stack(&self, kernel: &Kernel, thread: Id) -> Vec<Frame> {
-        kernel.existing_thread(thread).tracee.python_stack(&kernel.files_of(thread))
+    /// Handles the report at an address, and returns the reply.
+    fn pass_line(
+        &mut self,
+        kernel: &mut Kernel,
+        stacks: &mut Stacks,
+        races: &mut Races,
+        address: u64,
+    ) -> i64 {
+        let thread = kernel.threads.thread_id();
+        let process = kernel.threads.process_id();
+        let label = read_label(kernel, address).unwrap_or_default();
+        if label.is_empty() {
+            kernel.recorder.report(UNKNOWN);
+            races.tasks.breakpoints(process).has_line_tracer = false;
+        }
+        let Some(Label { pass, switching, is_assignment }) = parse_label(thread, &label) else {
+            return IS_HOT;
+        };
+        if is_assignment
+            && switching == Switching::AtCalls
+            && !has_call(kernel, stacks, &pass.frame)
+        {
+            return IS_HOT;
+        }
+
+        // A stall that the thread has not begun lapses with its next report.
+        races.tasks.places(thread).due_stall = None;
+        let LineReply { stalls, reporting } =
+            races.pass_line(kernel, stacks, pass, |stacks, pass| {
+                switching == Switching::Anywhere || is_near_call(kernel, stacks, pass)
+            });
+
+        let mut reply = match reporting {
+            Reporting::After(gap) => (gap as i64) << GAP_SHIFT,
+            Reporting::Never => IS_HOT,
+        };
+        if self.revisions.insert(process, races.lines.revision) != Some(races.lines.revision) {
+            reply |= FORGETS;
+        }
+        if stalls {
+            reply |= STALLS;
+        }
+        reply
     }
 }

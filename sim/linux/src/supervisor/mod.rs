@@ -1,11 +1,12 @@
-//! The run loop of a node's program.
+//! The run loop of a node's program. It holds the kernel and the instruments above that, and gives threads their turns.
 
+mod instruments;
 mod preemption;
 mod runner_files;
 mod turn;
 
 use std::{
-    cell::RefCell,
+    cell::{RefCell, RefMut},
     io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     path::Path,
@@ -19,11 +20,21 @@ use harness::{
 };
 use libc::{CLOCK_REALTIME, SI_USER, SIGKILL, SIGTERM};
 
+use self::{
+    instruments::Instruments,
+    runner_files::{install_support_files, read_report},
+    turn::take_turn,
+};
 use crate::{
     abi::{CloneFlags, Id, SignalInfo},
     boot::{
         ClientPipes, install_network_files, load_program, open_captured_streams,
         open_standard_streams,
+    },
+    diagnostics::{
+        cores::write_cores,
+        hangs::describe_threads,
+        java_hangs::{PendingDumps, ThreadDumps},
     },
     kernel::{
         credentials::Credentials,
@@ -36,6 +47,7 @@ use crate::{
         },
     },
     platform::{Binding, Tracee, raise_descriptor_limit, recording::Recording},
+    races::{state::Races, watch::TestWatch},
     supervision::{
         Capture, CoreFile, Launch, ProcessArguments, Step,
         stall::{AwaitedSites, Delay, Stalling},
@@ -50,6 +62,7 @@ const MAX_DUMP_COST: u64 = 50_000;
 /// The running program of a node. Only the thread that has started it may use it. Dropping it ends all its processes.
 pub struct Supervisor {
     kernel: Kernel,
+    instruments: Rc<RefCell<Instruments>>,
     pipes: ClientPipes,
     /// The seed that its random choices follow.
     seed: u64,
@@ -67,13 +80,13 @@ impl Supervisor {
     pub fn start(launch: &Launch, volume: Volume, network: Network) -> Result<Self, Violation> {
         raise_descriptor_limit();
         let binding = Binding::acquire();
-        let mut kernel = Kernel::new(launch, volume, network);
+        let instruments = Rc::new(RefCell::new(Instruments::new(launch)));
+        let mut kernel = Kernel::new(launch, volume, network, instruments.clone());
         kernel.threads.known_loops = KnownLoops::of(&launch.wait_loops)
             .map_err(|error| Violation::new(CONFIGURATION, error))?;
         kernel.session.set_cpu_account(launch.cpu_account.as_ref().map(CpuAccount::of_boot));
         kernel.recorder.set_mode(&launch.mode);
         kernel.recorder.accepts_assertions = launch.accepts_assertions;
-        kernel.recorder.core_prefix.clone_from(&launch.core_prefix);
         if launch.is_recorded {
             kernel.recorder.begin_stamps();
         }
@@ -94,6 +107,7 @@ impl Supervisor {
         let directory = launch.program.as_ref().and_then(|program| program.directory.clone());
         Ok(Self {
             kernel,
+            instruments,
             pipes,
             seed: launch.seed,
             directory,
@@ -103,20 +117,24 @@ impl Supervisor {
         })
     }
 
+    fn races(&self) -> RefMut<'_, Races> {
+        RefMut::map(self.instruments.borrow_mut(), |instruments| &mut instruments.races)
+    }
+
     /// Loads a command beside the program. It ends with its first process, and may leave others behind.
     pub(crate) fn spawn(
         &mut self,
         command: &ProcessArguments,
         input: Vec<u8>,
     ) -> Result<Rc<RefCell<Capture>>, String> {
+        let has_breakpoints = self.races().has_breakpoints;
         let kernel = &mut self.kernel;
         if !kernel.threads.has_capacity(CloneFlags::empty()) {
             return Err("the node has too many processes or threads".into());
         }
 
-        let tracee =
-            Tracee::launch(&kernel.session, TABLE.filter(), kernel.threads.stalls.has_breakpoints)
-                .map_err(|violation| violation.what)?;
+        let tracee = Tracee::launch(&kernel.session, TABLE.filter(), has_breakpoints)
+            .map_err(|violation| violation.what)?;
         let process = kernel.threads.add_command(tracee);
         if let Some(user) = &command.user {
             *kernel.credentials_mut() = Credentials::of_container(user);
@@ -163,6 +181,7 @@ impl Supervisor {
 
     fn run_threads(&mut self, uptime: Duration, wall: Duration, traces: bool) -> Step {
         let kernel = &mut self.kernel;
+        let instruments = &*self.instruments;
         if kernel.clock.misses_jump(uptime, wall) {
             kernel.recorder.report(
                 "has set a wait or a timer by the wall clock, which a jump of that clock does not move",
@@ -179,7 +198,7 @@ impl Supervisor {
 
         let deadline = loop {
             if kernel.clock.is_deadline_due() {
-                kernel.settle_hold();
+                instruments.borrow_mut().races.settle_hold(kernel);
                 kernel.expire();
             }
 
@@ -188,12 +207,12 @@ impl Supervisor {
                 break None;
             }
 
-            kernel.serve_java_agents();
+            instruments.borrow_mut().serve_java_agents(kernel);
 
             // If all threads wait, the node sleeps until the earliest timer or timeout.
             if !kernel.threads.schedule() {
                 kernel.expire();
-                kernel.review_hold();
+                instruments.borrow_mut().races.review_hold(kernel);
                 self.has_booted = true;
                 break kernel.clock.next_deadline();
             }
@@ -203,24 +222,14 @@ impl Supervisor {
                 break Some(kernel.clock.now());
             }
 
-            let thread = kernel.threads.thread_id();
-            let turn_start = kernel.clock.now();
-            if kernel.threads.thread().is_calling() {
-                TABLE.attempt(kernel);
-            } else {
-                kernel.resume();
-            }
-            kernel.recorder.stamp(kernel.clock.now());
-            if kernel.clock.now() > turn_start {
-                kernel.note_span(thread, turn_start..kernel.clock.now(), false);
-            }
+            take_turn(kernel, instruments);
         };
 
         if let Some(account) = self.next_account.take_if(|_| self.has_booted) {
             kernel.session.set_cpu_account(Some(account));
         }
 
-        kernel.settle_hold();
+        instruments.borrow_mut().races.settle_hold(kernel);
         kernel.check_overflow();
         let step = kernel.recorder.end_step(deadline.map(Duration::from_nanos));
         kernel.network.end_step(step.exit.is_some());
@@ -245,32 +254,35 @@ impl Supervisor {
         if self.seed != machine.process_seed() {
             self.seed = machine.process_seed();
             kernel.reseed(self.seed, machine.scheduler_seed());
+            self.races().reseed(machine.scheduler_seed());
         }
     }
 
     /// Sets the sites at which threads stall in the next step. [`stall_threads`](Self::stall_threads) must follow.
     pub fn await_sites(&mut self, sites: AwaitedSites) {
-        self.kernel.threads.stalls.sites.follow(sites);
+        self.races().sites.follow(sites);
     }
 
     /// Sets when single threads are delayed. `traces` is whether the next steps are traced.
     pub fn stall_threads(&mut self, stalling: &Stalling, traces: bool) {
-        self.kernel.threads.stalls.follow(stalling, traces);
+        self.races().follow(stalling, traces);
     }
 
     /// Sets whether a server is outside the load, so that its lines are not worth new breakpoints.
     pub fn pause_lines(&mut self, are_paused: bool) {
-        self.kernel.threads.stalls.lines.are_paused = are_paused;
+        self.races().lines.are_paused = are_paused;
     }
 
     /// Sets the delay that makes threads late. It must follow [`stall_threads`](Self::stall_threads).
     pub fn delay_threads(&mut self, delay: Option<Delay>) {
-        self.kernel.delay_threads(delay);
+        self.instruments.borrow_mut().races.delay_threads(&mut self.kernel, delay);
     }
 
     /// Lets the caller follow single tests: each write to an output ends its step. The files go to the runner's directory.
     pub fn begin_watch(&mut self, files: &[(&str, Vec<u8>)]) -> io::Result<()> {
-        self.kernel.begin_watch(files)
+        self.races().watch = Some(TestWatch::default());
+        self.kernel.recorder.is_watched = true;
+        install_support_files(&self.kernel.namespace, files)
     }
 
     /// Ends the start of a runner, which runs may share. The order of threads now follows this seed, and the counts that identify a stall
@@ -278,48 +290,69 @@ impl Supervisor {
     pub fn branch(&mut self, scheduler_seed: u64) -> bool {
         let is_restored = self.within_memory(|supervisor| supervisor.kernel.session.branch());
         self.kernel.threads.restart_counts(scheduler_seed);
+        self.races().reseed(scheduler_seed);
+        self.races().lines.restart_counts();
         self.kernel.has_branched = true;
         is_restored.unwrap_or(false)
     }
 
-    /// Notes that a test begins, whose random numbers follow this seed.
+    /// Notes that a test begins, whose random numbers follow this seed and not the tests before it.
     pub fn begin_test(&mut self, entropy: u64) {
-        self.kernel.begin_test(entropy);
+        self.kernel.entropy.reseed(entropy);
+        self.kernel.threads.expire_times();
+        self.kernel.recorder.forget_causes();
+        self.races().begin_test();
     }
 
-    /// Notes that no test runs any more.
+    /// Notes that no test runs any more. A late thread goes on.
     pub fn end_tests(&mut self) {
-        self.kernel.end_tests();
+        self.delay_threads(None);
+        self.kernel.recorder.forget_causes();
+        self.races().end_tests();
     }
 
     /// Returns whether a process has been made to report its source lines.
     pub fn has_traced_lines(&self) -> bool {
-        self.kernel.threads.stalls.lines.has_tracer
+        self.races().lines.has_tracer
     }
 
     pub fn usage(&self) -> Usage {
-        self.kernel.usage()
+        let kernel = &self.kernel;
+        let activity = kernel.threads.activity();
+        Usage {
+            uptime: Duration::from_nanos(kernel.clock.now()),
+            busy: Duration::from_nanos(activity.cpu_time),
+            threads: (kernel.threads.last_id() - kernel.threads.first_id()).into(),
+            calls: kernel.threads.calls(),
+            waits: activity.waits,
+            live_threads: kernel.threads.count(),
+            random_draws: kernel.entropy.draws(),
+        }
     }
 
     /// Removes the uptimes at which a watched command has read the wall clock.
     pub fn take_wall_reads(&mut self) -> Vec<Duration> {
-        self.kernel.watch.as_mut().map(|watch| watch.take_wall_reads()).unwrap_or_default()
+        self.races().watch.as_mut().map(TestWatch::take_wall_reads).unwrap_or_default()
     }
 
     /// Removes the timeline of a watched command that is traced.
     pub fn take_spans(&mut self) -> Vec<Span> {
-        self.kernel.watch.as_mut().map(|watch| watch.take_spans()).unwrap_or_default()
+        self.races().watch.as_mut().map(TestWatch::take_spans).unwrap_or_default()
     }
 
     /// Reads a file that the command has written, or the XML files in such a directory.
     pub fn read_report(&self, path: &str) -> io::Result<Vec<Vec<u8>>> {
-        self.kernel.read_report(self.directory.as_deref(), path)
+        read_report(&self.kernel.namespace, self.directory.as_deref(), path)
     }
 
     /// Describes what each thread waits for, and its stack. The run must be over, because a JVM runs on until it has printed its own.
     pub fn describe_threads(&mut self) -> Vec<String> {
-        let without_dumps = self.kernel.describe_threads();
-        let dumps = self.kernel.request_thread_dumps();
+        let without_dumps = describe_threads(
+            &self.kernel,
+            &self.instruments.borrow().stacks,
+            &ThreadDumps::default(),
+        );
+        let dumps = PendingDumps::request(&mut self.kernel);
         self.stall_threads(&Stalling::Off, false);
 
         let start = Duration::from_nanos(self.kernel.clock.now());
@@ -333,8 +366,13 @@ impl Supervisor {
             cost += step.cost + 1;
         }
 
-        let has_dumps = self.kernel.adopt_thread_dumps(&dumps);
-        if has_dumps { self.kernel.describe_threads() } else { without_dumps }
+        let stacks = &mut self.instruments.borrow_mut().stacks;
+        let dumps = dumps.adopt(&self.kernel, stacks);
+        if dumps.is_empty() {
+            without_dumps
+        } else {
+            describe_threads(&self.kernel, stacks, &dumps)
+        }
     }
 
     /// Sends the stop signal to the first process, or to all if that has detached them.
@@ -361,7 +399,7 @@ impl Supervisor {
         if self.kernel.session.memory_excess().is_some() {
             return Vec::new();
         }
-        self.kernel.write_cores(prefix)
+        write_cores(&self.kernel, &mut self.races(), prefix)
     }
 
     /// Returns the recording of this start, if it has one. That goes on growing.

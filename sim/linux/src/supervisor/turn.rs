@@ -1,168 +1,261 @@
-//! The turn in which a thread runs its own code, and the passing of time.
+//! The turn of the current thread: an attempt at its call, or its own code up to a trap that ends the turn.
+
+use std::cell::RefCell;
 
 use libc::{SIGTRAP, c_int};
 use zerocopy::{FromBytes as _, IntoBytes as _};
 
+use super::{instruments::Instruments, preemption};
 use crate::{
     kernel::state::Kernel,
     platform::{Cause, Destination, Resumption, Trap, Turn},
     races::places::instructions::Passage,
-    runtimes::RUNTIMES,
+    runtimes::jvm::traced::TracedJvms,
+    syscalls::dispatch::{Attempt, TABLE},
 };
 
 /// The gap of a run in which the patches are incomplete. It names no file, so that it is listed once.
 const LEAK: &str = "this processor cannot trap CPUID, and a program has code that could not be patched instead, so it may find and use RDRAND";
 
-impl Kernel {
-    /// Fires the timers that are due, and wakes the threads whose deadlines have passed. That makes the clock's next
-    /// deadline exact.
-    pub(crate) fn expire(&mut self) {
-        self.clock.clear_deadlines();
+/// What follows a trap.
+enum Sequel {
+    GoesOn,
+    EndsTurn,
+    /// The thread gets a signal, and goes on if it has a handler.
+    Fault {
+        signal: c_int,
+        instruction: u64,
+    },
+}
 
-        self.page_cache.write_back_if_due(&mut self.clock);
-        self.threads.fire_timers(&mut self.clock);
-        if self.clock.fire_timers() {
-            self.threads.notify();
+impl Sequel {
+    fn ends_turn_if(has_ended: bool) -> Self {
+        if has_ended { Self::EndsTurn } else { Self::GoesOn }
+    }
+}
+
+pub(super) fn take_turn(kernel: &mut Kernel, instruments: &RefCell<Instruments>) {
+    let thread = kernel.threads.thread_id();
+    let start = kernel.clock.now();
+    if kernel.threads.thread().is_calling() {
+        match TABLE.attempt(kernel) {
+            Attempt::Returned(call, result) => {
+                instruments.borrow_mut().races.note_call_site(kernel, &call, result)
+            }
+            Attempt::Passed => run_own_code(kernel, instruments),
+            Attempt::Unfinished => {}
         }
-        self.threads.wake_expired(&mut self.clock);
+    } else {
+        resume(kernel, instruments);
     }
 
-    /// Runs the current thread's own code, or the handler of a signal, up to its next trap.
-    pub(crate) fn resume(&mut self) {
-        while let Some(delivery) = self.threads.accept_signal(&mut self.recorder) {
-            self.deliver(&delivery, Cause::Sent);
-            if self.threads.has_current_ended() {
-                return;
-            }
-        }
+    let end = kernel.clock.now();
+    kernel.recorder.stamp(end);
+    let Instruments { stacks, races, .. } = &mut *instruments.borrow_mut();
+    if let Some(watch) = &mut races.watch
+        && end > start
+    {
+        watch.note_span(kernel, stacks, thread, start..end, false);
+    }
+}
 
-        if !self.threads.thread().is_stopped() && !self.stall_after_call() {
-            self.run_own_code();
+/// Runs the current thread's own code, or the handler of a signal, unless it stalls first.
+fn resume(kernel: &mut Kernel, instruments: &RefCell<Instruments>) {
+    while let Some(delivery) = kernel.threads.accept_signal(&mut kernel.recorder) {
+        kernel.deliver(&delivery, Cause::Sent);
+        if kernel.threads.has_current_ended() {
+            return;
         }
     }
+    if kernel.threads.thread().is_stopped() {
+        return;
+    }
 
-    /// Lets the real thread run until its turn ends: at a call, a read of the counter or of a random number, a stall, a preemption or a fatal fault.
-    pub(crate) fn run_own_code(&mut self) {
-        self.explain_turn();
-        for runtime in RUNTIMES {
-            runtime.arm(self);
-        }
+    let stalls = {
+        let Instruments { stacks, races, .. } = &mut *instruments.borrow_mut();
+        races.stall_after_call(kernel, stacks)
+    };
+    if !stalls {
+        run_own_code(kernel, instruments);
+    }
+}
 
-        let (thread, process) = self.threads.thread_and_process();
-        process.memory.publish_time(&thread.tracee, &self.clock);
-        thread.traced_call = None;
-        self.page_cache.schedule_write_back(&mut self.clock);
-
-        self.threads.known_loops.count_turn();
-        self.record_context();
-        loop {
-            let resumption = self.resumption();
-            let heads = resumption.loop_heads.clone();
-            let Turn { trap, watched_steps, shown_uptime, has_leak, spin_state } =
-                self.threads.thread().tracee.run(resumption);
-            self.count_watched_steps(watched_steps);
-            if self.threads.follow_vdso(&mut self.clock, shown_uptime) {
-                self.note_wall_reads();
-            }
-            if has_leak {
-                self.recorder.report(LEAK);
-            }
-
-            let has_turn_ended = match trap {
-                Trap::Call => match self.intercept_call() {
-                    Passage::GoesOn => false,
-                    Passage::Stalls => true,
-                    Passage::IsOther => {
-                        self.explain_call();
-                        return self.threads.begin_call(&mut self.clock, &mut self.recorder);
-                    }
-                },
-                Trap::Counter => {
-                    return self.threads.count_counter_read(&mut self.clock, &mut self.recorder);
+/// Lets the real thread run until its turn ends: at a call, a read of the counter or of a random number, a stall, a preemption or a fatal fault.
+fn run_own_code(kernel: &mut Kernel, instruments: &RefCell<Instruments>) {
+    prepare(kernel, &mut instruments.borrow_mut());
+    loop {
+        let sequel = run_to_trap(kernel, &mut instruments.borrow_mut());
+        match sequel {
+            Sequel::GoesOn => {}
+            Sequel::EndsTurn => return,
+            Sequel::Fault { signal, instruction } => {
+                record_fault(kernel, &mut instruments.borrow_mut(), signal, instruction);
+                let delivery = kernel.threads.accept_fault(signal);
+                kernel.deliver(&delivery, Cause::Fault);
+                if kernel.threads.has_current_ended() {
+                    return;
                 }
-                Trap::Random(destination) => return self.draw_random(destination),
-                Trap::Slice { instruction } => self.end_slice(instruction),
-                Trap::Spin { instruction } => return self.preempt_spin(instruction, spin_state),
-                Trap::Computation { instruction, finding } => {
-                    self.stop_computation(instruction, finding)
-                }
-                Trap::Breakpoint { address, r14 } => {
-                    let is_head = heads.iter().any(|head| head.address == address);
-                    self.pass_int3(address, r14, is_head)
-                }
-                Trap::DebugRegister(address) => self.pass_generated(address),
-                Trap::Watchpoint(hit) => {
-                    self.explain_hit(hit);
-                    false
-                }
-                Trap::Fault { signal, instruction } => self.fault(signal, instruction),
-            };
-            if has_turn_ended {
-                return;
             }
         }
     }
+}
 
-    fn draw_random(&mut self, destination: Destination) {
-        let number = u64::read_from_bytes(&self.entropy.bytes(size_of::<u64>()))
-            .expect("the sizes are equal");
-        self.threads.thread().tracee.store_random(destination, number);
-        self.threads.count_instruction(&mut self.clock, &mut self.recorder);
+fn prepare(kernel: &mut Kernel, Instruments { stacks, races, jvms, .. }: &mut Instruments) {
+    races.begin_turn(kernel, stacks);
+    jvms.begin_turn(kernel, races);
+    races.arm(kernel);
+
+    let (thread, process) = kernel.threads.thread_and_process();
+    process.memory.publish_time(&thread.tracee, &kernel.clock);
+    thread.traced_call = None;
+    kernel.page_cache.schedule_write_back(&mut kernel.clock);
+
+    kernel.threads.known_loops.count_turn();
+    kernel.record_context();
+}
+
+fn run_to_trap(kernel: &mut Kernel, instruments: &mut Instruments) -> Sequel {
+    let resumption = resumption(kernel, instruments);
+    let heads = resumption.loop_heads.clone();
+    let Turn { trap, watched_steps, shown_uptime, has_leak, spin_state } =
+        kernel.threads.thread().tracee.run(resumption);
+
+    let Instruments { stacks, races, .. } = instruments;
+    if let Some(explanation) = &mut races.explanation {
+        explanation.count_watched_steps(watched_steps);
+    }
+    let has_read_clock = kernel.threads.follow_vdso(&mut kernel.clock, shown_uptime);
+    if let Some(watch) = &mut races.watch
+        && has_read_clock
+    {
+        watch.note_vdso_reads(&kernel.threads.thread().tracee);
+    }
+    if has_leak {
+        kernel.recorder.report(LEAK);
     }
 
-    fn resumption(&mut self) -> Resumption {
-        let cores = self.threads.cores() as u32;
-        let seconds = self.seconds_between_stops();
-        let inquiry = self.next_inquiry();
-        let loop_heads = self.threads.loop_heads();
-        let watchlist = self.watchlist();
-        let (thread, process) = self.threads.thread_and_process();
+    match trap {
+        Trap::Call => stop_at_call(kernel, instruments),
+        Trap::Counter => {
+            kernel.threads.count_counter_read(&mut kernel.clock, &mut kernel.recorder);
+            Sequel::EndsTurn
+        }
+        Trap::Random(destination) => {
+            draw_random(kernel, destination);
+            Sequel::EndsTurn
+        }
+        Trap::Slice { instruction } => {
+            Sequel::ends_turn_if(preemption::end_slice(kernel, instruction))
+        }
+        Trap::Spin { instruction } => {
+            preemption::preempt_spin(kernel, stacks, instruction, spin_state);
+            Sequel::EndsTurn
+        }
+        Trap::Computation { instruction, finding } => {
+            Sequel::ends_turn_if(preemption::stop_computation(kernel, stacks, instruction, finding))
+        }
+        Trap::Breakpoint { address, r14 } => {
+            let is_head = heads.iter().any(|head| head.address == address);
+            pass_int3(kernel, instruments, address, r14, is_head)
+        }
+        Trap::DebugRegister(address) => {
+            Sequel::ends_turn_if(races.pass_generated(kernel, stacks, address))
+        }
+        Trap::Watchpoint(hit) => {
+            let explanation =
+                races.explanation.as_mut().expect("only an explanation sets watchpoints");
+            explanation.note_hit(kernel, stacks, hit);
+            Sequel::GoesOn
+        }
+        Trap::Fault { signal, instruction } => Sequel::Fault { signal, instruction },
+    }
+}
 
-        // The handler of a signal may have come between.
-        let next = thread.tracee.call().instruction;
-        let passed = thread.position.at_breakpoint.take().filter(|address| *address == next);
+fn resumption(
+    kernel: &mut Kernel,
+    Instruments { stacks, races, .. }: &mut Instruments,
+) -> Resumption {
+    let seconds = preemption::seconds_between_stops(kernel);
+    let inquiry = preemption::next_inquiry(kernel);
+    let watchlist =
+        races.explanation.as_ref().map(|explanation| explanation.watchlist(kernel, stacks));
 
-        Resumption {
-            // The time-stamp counter ticks once in each simulated nanosecond.
-            counter: self.clock.now(),
-            cores,
-            is_at_breakpoint: passed.is_some(),
-            original: passed.and_then(|address| process.breakpoints.borrow().original(address)),
-            debug_registers: thread.position.debug_registers,
-            watchlist,
-            loop_heads,
-            seconds,
-            inquiry,
+    // The handler of a signal may have come between.
+    let thread = kernel.threads.thread();
+    let next = thread.tracee.call().instruction;
+    let passed = thread.at_breakpoint.take().filter(|address| *address == next);
+    let original =
+        passed.and_then(|address| races.tasks.breakpoints(thread.process()).original(address));
+
+    Resumption {
+        // The time-stamp counter ticks once in each simulated nanosecond.
+        counter: kernel.clock.now(),
+        cores: kernel.threads.cores() as u32,
+        is_at_breakpoint: passed.is_some(),
+        original,
+        debug_registers: races.tasks.places(kernel.threads.thread_id()).debug_registers,
+        watchlist: watchlist.unwrap_or_default(),
+        loop_heads: kernel.threads.loop_heads(),
+        seconds,
+        inquiry,
+    }
+}
+
+fn stop_at_call(
+    kernel: &mut Kernel,
+    Instruments { stacks, races, python, .. }: &mut Instruments,
+) -> Sequel {
+    match python.intercept(kernel, stacks, races) {
+        Passage::GoesOn => Sequel::GoesOn,
+        Passage::Stalls => Sequel::EndsTurn,
+        Passage::IsOther => {
+            TracedJvms::begin_call(kernel);
+            races.begin_call(kernel, stacks);
+            kernel.threads.begin_call(&mut kernel.clock, &mut kernel.recorder);
+            Sequel::EndsTurn
         }
     }
+}
 
-    /// Handles an `int3`, which may count the rounds of a loop and be that of a stall at once. Returns whether the turn has ended.
-    fn pass_int3(&mut self, address: u64, r14: u64, is_head: bool) -> bool {
-        if is_head && self.preempt_round(address) {
-            return true;
-        }
+fn draw_random(kernel: &mut Kernel, destination: Destination) {
+    let number =
+        u64::read_from_bytes(&kernel.entropy.bytes(size_of::<u64>())).expect("the sizes are equal");
+    kernel.threads.thread().tracee.store_random(destination, number);
+    kernel.threads.count_instruction(&mut kernel.clock, &mut kernel.recorder);
+}
 
-        match self.pass_breakpoint(address, r14) {
-            Passage::GoesOn => false,
-            Passage::Stalls => true,
-            Passage::IsOther if is_head => {
-                let thread = self.threads.thread();
-                thread.tracee.rewind_breakpoint();
-                thread.position.at_breakpoint = Some(address);
-                false
-            }
-            Passage::IsOther => self.fault(SIGTRAP, address + 1),
-        }
+/// Handles an `int3`, which may count the rounds of a loop and be that of a stall at once.
+fn pass_int3(
+    kernel: &mut Kernel,
+    Instruments { stacks, races, .. }: &mut Instruments,
+    address: u64,
+    r14: u64,
+    is_head: bool,
+) -> Sequel {
+    if is_head && preemption::preempt_round(kernel, address) {
+        return Sequel::EndsTurn;
     }
 
-    /// Delivers the signal of a fault. Returns whether that has ended the thread.
-    fn fault(&mut self, signal: c_int, instruction: u64) -> bool {
-        self.recorder.hash([signal as u64, instruction].as_bytes());
-        self.recorder.trace_signal(self.threads.thread_id(), signal);
-        self.explain_fault(signal);
+    match races.pass_breakpoint(kernel, stacks, address, r14) {
+        Passage::GoesOn => Sequel::GoesOn,
+        Passage::Stalls => Sequel::EndsTurn,
+        Passage::IsOther if is_head => {
+            kernel.threads.thread().return_to_breakpoint(address);
+            Sequel::GoesOn
+        }
+        Passage::IsOther => Sequel::Fault { signal: SIGTRAP, instruction: address + 1 },
+    }
+}
 
-        let delivery = self.threads.accept_fault(signal);
-        self.deliver(&delivery, Cause::Fault);
-        self.threads.has_current_ended()
+fn record_fault(
+    kernel: &mut Kernel,
+    Instruments { stacks, races, .. }: &mut Instruments,
+    signal: c_int,
+    instruction: u64,
+) {
+    kernel.recorder.hash([signal as u64, instruction].as_bytes());
+    kernel.recorder.trace_signal(kernel.threads.thread_id(), signal);
+    if let Some(explanation) = &mut races.explanation {
+        explanation.note_fault(kernel, stacks, signal);
     }
 }

@@ -6,12 +6,23 @@ use syscalls::Sysno;
 
 use super::{row::Row, table::sections};
 use crate::{
+    abi::Call,
     kernel::{routines::call::Reply, state::Kernel},
     platform::Filter,
     trace::Signature,
 };
 
 pub(crate) static TABLE: LazyLock<Table> = LazyLock::new(Table::new);
+
+/// How an attempt at a call has gone.
+pub(crate) enum Attempt {
+    /// The call has returned this result.
+    Returned(Call, i64),
+    /// The real kernel must make it, so the thread runs on in the same turn.
+    Passed,
+    /// It waits, a signal has come first, or it never returns.
+    Unfinished,
+}
 
 /// The rows, by the numbers of their calls.
 pub(crate) struct Table(Vec<Option<Row>>);
@@ -33,13 +44,13 @@ impl Table {
     }
 
     /// Tries the current thread's call, unless a signal comes first.
-    pub(crate) fn attempt(&self, kernel: &mut Kernel) {
+    pub(crate) fn attempt(&self, kernel: &mut Kernel) -> Attempt {
         let id = kernel.threads.thread_id();
         let call = kernel.threads.thread().tracee.call();
         let row = self.0.get(call.number as usize).and_then(Option::as_ref);
         let is_restartable = row.is_none_or(|row| row.is_restartable);
         if kernel.interrupt_call(is_restartable) {
-            return;
+            return Attempt::Unfinished;
         }
 
         kernel.trace_attempt(row.map_or(&Signature::UNKNOWN, |row| &row.signature));
@@ -55,7 +66,7 @@ impl Table {
         match outcome.unwrap_or_else(|error| Reply::Value(-(error as i64))) {
             Reply::Value(result) => {
                 kernel.end_call(id, result, row.is_some_and(|row| row.is_poll(result)));
-                kernel.note_call_site(&call, result);
+                Attempt::Returned(call, result)
             }
             Reply::Park(wait) => {
                 kernel.threads.thread().park(wait);
@@ -63,12 +74,13 @@ impl Table {
                 if kernel.progress().wait_mask.is_some() {
                     kernel.interrupt_call(is_restartable);
                 }
+                Attempt::Unfinished
             }
             Reply::Pass => {
                 kernel.record_call();
-                kernel.run_own_code();
+                Attempt::Passed
             }
-            Reply::Never => {}
+            Reply::Never => Attempt::Unfinished,
         }
     }
 }

@@ -154,7 +154,7 @@ impl Kernel {
             self.end_wait(id, 0);
 
             // A report wakes only the agent. The end of a thread wakes others too.
-            let wakes_agent = self.existing_thread(id).precedence == Precedence::Agent;
+            let wakes_agent = self.threads.existing_thread(id).precedence == Precedence::Agent;
             if !wakes_agent && !self.threads.has_current_ended() {
                 self.threads.thread().end_report();
             }

@@ -25,7 +25,7 @@ impl Choices {
         Self { stream: u64::from(index) + 1, ..Self::new(self.seed) }
     }
 
-    pub(crate) fn seed(&self) -> u64 {
+    pub(super) fn seed(&self) -> u64 {
         self.seed
     }
 

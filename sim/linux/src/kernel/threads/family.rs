@@ -93,9 +93,6 @@ impl Threads {
             process = id;
         }
 
-        self.stalls.odds.count_thread();
-        self.thread().position.passes.in_epoch.parent_epoch = self.stalls.odds.epoch;
-
         let mut attributes = self.thread().attributes.clone();
         if attributes.policy & SCHED_RESET_ON_FORK != 0 {
             attributes.policy &= !SCHED_RESET_ON_FORK;
@@ -229,13 +226,9 @@ impl Threads {
         self.process().children_cpu_time += child.cpu_time;
     }
 
-    /// Ends the other threads of the current process, and gives the current one the id of the process.
-    pub(crate) fn become_only_thread(&mut self) {
+    /// Gives the current thread, which must be the only one of its process, the id of that.
+    pub(crate) fn take_process_id(&mut self) {
         let thread = self.threads.remove(&self.current).expect("there is a current thread");
-        for other in self.threads_of(thread.process) {
-            self.end_thread(other);
-        }
-
         self.current = thread.process;
         self.threads.insert(self.current, thread);
         self.notify();

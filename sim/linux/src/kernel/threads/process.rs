@@ -1,10 +1,6 @@
 //! A process: the resources and the attributes that its threads share.
 
-use std::{
-    cell::{Cell, RefCell},
-    collections::BTreeMap,
-    rc::Rc,
-};
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
@@ -22,7 +18,6 @@ use crate::{
         pending::SignalQueue,
     },
     platform::LoadedProgram,
-    races::stalls::breakpoints::Breakpoints,
 };
 
 /// The parent of orphans that no subreaper adopts. Only in a container is it a process of the program.
@@ -32,8 +27,6 @@ const IGNORED_BY_DEFAULT: [c_int; 4] = [SIGCHLD, SIGURG, SIGWINCH, SIGCONT];
 pub(crate) struct Process {
     pub(crate) descriptors: Descriptors,
     pub(crate) memory: AddressSpace,
-    /// Processes that have one memory, as after a vfork, share these.
-    pub(crate) breakpoints: Rc<RefCell<Breakpoints>>,
     pub(crate) limits: Limits,
     pub(crate) alarm: Timer,
     pub(crate) timers: BTreeMap<c_int, PosixTimer>,
@@ -84,7 +77,6 @@ impl Process {
         Self {
             descriptors: Descriptors::default(),
             memory: AddressSpace::default(),
-            breakpoints: Rc::default(),
             limits: Limits::default(),
             alarm: Timer::default(),
             timers: BTreeMap::new(),
@@ -116,16 +108,9 @@ impl Process {
 
     /// Returns a child of this process, whose id is `parent`.
     pub(super) fn fork(&self, parent: Id, flags: CloneFlags) -> Self {
-        let breakpoints = if flags.contains(CloneFlags::VM) {
-            self.breakpoints.clone()
-        } else {
-            Rc::new((*self.breakpoints).clone())
-        };
-
         Self {
             descriptors: self.descriptors.clone(),
             memory: self.memory.fork(),
-            breakpoints,
             limits: self.limits.clone(),
             alarm: Timer::default(),
             timers: BTreeMap::new(),
@@ -158,7 +143,6 @@ impl Process {
     /// Notes a new program. Handlers have gone with the old one, but an ignored signal stays ignored.
     pub(crate) fn replace_program(&mut self, program: LoadedProgram) {
         self.memory.replace_program(program);
-        self.breakpoints = Rc::default();
         self.timers.clear();
         self.is_dumpable = true;
         self.exit_signal = Some(SIGCHLD);
@@ -173,7 +157,6 @@ impl Process {
         self.descriptors = Descriptors::default();
         self.directory = Anchor::Fixed(ROOT.into());
         self.memory = AddressSpace::default();
-        self.breakpoints = Rc::default();
         self.alarm = Timer::default();
         self.timers.clear();
     }

@@ -2,7 +2,7 @@
 //!
 //! The runnable thread with the highest priority runs. Priorities are random, and a thread draws a new one at some of its calls,
 //! as in PCT (Burckhardt et al., "A Randomized Scheduler with Probabilistic Guarantees of Finding Bugs", 2010). So a switch can
-//! come before and after each call, and elsewhere only by a [stall](super::stalls).
+//! come before and after each call, and elsewhere only by a [stall](Threads::stall).
 //!
 //! | State of a thread | In its turn | Next state |
 //! | --- | --- | --- |
@@ -20,7 +20,7 @@ use syscalls::Sysno;
 use super::{
     pace::{CALL_NS, Pace},
     table::Threads,
-    thread::{FutexKey, Precedence, Progress, State, Thread, Wait, YIELDED},
+    thread::{EndedCall, FutexKey, Precedence, Progress, State, Thread, Wait, YIELDED},
 };
 use crate::{
     abi::Id,
@@ -28,7 +28,6 @@ use crate::{
         clock::{Clock, TIMER_SLACK_NS},
         recorder::Recorder,
     },
-    races::stalls::{odds::Odds, passes::EndedCall},
     supervision::wait_loop::LoopHead,
 };
 
@@ -142,7 +141,7 @@ impl Threads {
     /// Wakes the threads whose deadlines have passed, and notes the other deadlines.
     pub(crate) fn wake_expired(&mut self, clock: &mut Clock) {
         for thread in self.threads.values_mut() {
-            if let Some(end) = thread.position.suspended_until.filter(|end| *end > clock.now()) {
+            if let Some(end) = thread.suspended_until.filter(|end| *end > clock.now()) {
                 clock.wake_at(end);
             }
             let (State::Parked(wait), Some(deadline)) = (thread.state, thread.progress.deadline)
@@ -178,8 +177,7 @@ impl Threads {
         let thread = self.thread();
         thread.state = State::Calling;
         thread.stretch = stretch;
-        thread.position.calls += 1;
-        thread.position.has_run = false;
+        thread.calls += 1;
         let is_agent = thread.precedence == Precedence::Agent;
 
         let starts_program = call.number == Sysno::execve as u64;
@@ -208,8 +206,7 @@ impl Threads {
         }
 
         let number = thread.tracee.call().number;
-        thread.position.ended_call =
-            Some(EndedCall::Call { number, has_waited: thread.is_waiting() });
+        thread.ended_call = Some(EndedCall::Call { number, has_waited: thread.is_waiting() });
         thread.leave_call();
         thread.tracee.set_result(result);
         self.release_held(id);
@@ -349,7 +346,7 @@ impl Threads {
 
     /// Like [`delay`](Self::delay), for a stall. A thread that its runtime has suspended waits by itself.
     pub(crate) fn stall(&mut self, clock: &mut Clock, duration: u64) {
-        if let Some(end) = &mut self.thread().position.suspended_until {
+        if let Some(end) = &mut self.thread().suspended_until {
             *end = clock.wake_at(clock.now() + duration);
         } else {
             self.delay(clock, duration);
@@ -361,7 +358,7 @@ impl Threads {
     /// Makes the stall of a thread end at an earlier uptime.
     pub(crate) fn shorten_stall(&mut self, clock: &mut Clock, id: Id, end: u64) {
         if let Some(thread) = self.threads.get_mut(&id) {
-            if let Some(own) = &mut thread.position.suspended_until {
+            if let Some(own) = &mut thread.suspended_until {
                 *own = clock.wake_at(end);
             } else if thread.state == State::Parked(Wait::Stalled) {
                 thread.progress.deadline = Some(clock.wake_at(end));
@@ -375,14 +372,8 @@ impl Threads {
     /// Ends the stall of a thread that its runtime has suspended, if that is due. Returns whether it has none left.
     pub(crate) fn end_suspension(&mut self, id: Id, now: u64) -> bool {
         let Some(thread) = self.threads.get_mut(&id) else { return true };
-        thread.position.suspended_until.take_if(|end| *end <= now);
-        thread.position.suspended_until.is_none()
-    }
-
-    /// Returns the seed, if its strategy stalls in dependencies. Unlike the present odds, that does not depend on the source of stalls.
-    pub(crate) fn seed_of_dependencies(&self) -> Option<u64> {
-        let seed = self.choices.seed();
-        Odds::new(seed).strategy.has_dependencies.then_some(seed)
+        thread.suspended_until.take_if(|end| *end <= now);
+        thread.suspended_until.is_none()
     }
 
     pub(crate) fn has_stall(&self, clock: &Clock) -> bool {

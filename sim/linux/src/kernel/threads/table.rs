@@ -15,7 +15,6 @@ use crate::{
     abi::{Id, Selection, Ucred},
     kernel::{credentials::Credentials, fs::location::FileKey, memory::address_space::Backing},
     platform::Tracee,
-    races::{stalls::odds::Odds, state::Stalls},
     supervision::Launch,
 };
 
@@ -60,7 +59,6 @@ pub(crate) struct Threads {
     /// The end of the latest stall, and the number of those calls that have come during stalls.
     pub(super) stalled_until: u64,
     pub(super) calls_in_stall: u32,
-    pub(crate) stalls: Stalls,
     pub(crate) known_loops: KnownLoops,
     /// The number of cores that the program sees.
     cores: u64,
@@ -98,7 +96,6 @@ impl Threads {
             full_since: None,
             stalled_until: 0,
             calls_in_stall: 0,
-            stalls: Stalls::new(launch),
             known_loops: KnownLoops::default(),
             cores: launch.cores,
             credentials: container
@@ -108,17 +105,25 @@ impl Threads {
     }
 
     pub(crate) fn thread_mut(&mut self, id: Id) -> &mut Thread {
-        self.thread_with_stalls(id).0
+        self.threads.get_mut(&id).expect("the thread exists")
     }
 
-    pub(crate) fn thread_with_stalls(&mut self, id: Id) -> (&mut Thread, &mut Stalls) {
-        (self.threads.get_mut(&id).expect("the thread exists"), &mut self.stalls)
+    pub(crate) fn existing_thread(&self, id: Id) -> &Thread {
+        self.threads.get(&id).expect("the thread exists")
+    }
+
+    pub(crate) fn process_of(&self, thread: Id) -> &Process {
+        self.processes.get(&self.existing_thread(thread).process).expect("a thread has a process")
+    }
+
+    /// Returns the seed that the order of threads follows.
+    pub(crate) fn seed(&self) -> u64 {
+        self.choices.seed()
     }
 
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.choices = Choices::new(seed);
         self.calls_per_priority = draw_calls_per_priority(&mut self.choices);
-        self.stalls.odds = Odds::new(seed);
 
         for (id, thread) in &mut self.threads {
             thread.choices = self.choices.of_thread(id - self.first_id);
@@ -129,9 +134,8 @@ impl Threads {
     /// Makes all further choices, and the counts that identify a stall, independent of the calls so far.
     pub(crate) fn restart_counts(&mut self, seed: u64) {
         self.reseed(seed);
-        self.stalls.lines.restart_counts();
         for thread in self.threads.values_mut() {
-            thread.position.calls = 0;
+            thread.calls = 0;
         }
     }
 
@@ -189,15 +193,9 @@ impl Threads {
     }
 
     pub(crate) fn thread_and_process(&mut self) -> (&mut Thread, &mut Process) {
-        let (thread, process, _) = self.with_stalls();
-        (thread, process)
-    }
-
-    /// Returns the current thread, its process, and the node's stalls.
-    pub(crate) fn with_stalls(&mut self) -> (&mut Thread, &mut Process, &mut Stalls) {
         let thread = self.threads.get_mut(&self.current).expect("there is a current thread");
         let process = self.processes.get_mut(&thread.process).expect("a thread has a process");
-        (thread, process, &mut self.stalls)
+        (thread, process)
     }
 
     /// Returns whether the node has only one thread.

@@ -12,7 +12,6 @@ use crate::{
         fs::locks::AwaitedRange, memory::address_space::SharedAddress, pending::SignalQueue,
     },
     platform::Tracee,
-    races::stalls::passes::Position,
     trace::TracedCall,
 };
 
@@ -65,6 +64,17 @@ pub(crate) enum Wait {
     Preempted,
     /// It is stalled, and is not in a call.
     Stalled,
+}
+
+/// The call that a thread has just ended.
+#[derive(Clone, Copy)]
+pub(crate) enum EndedCall {
+    /// It is new.
+    Start,
+    Call {
+        number: u64,
+        has_waited: bool,
+    },
 }
 
 /// The state that a call keeps between its attempts.
@@ -151,7 +161,14 @@ pub(crate) struct Thread {
     pub(crate) tracee: Tracee,
     pub(crate) attributes: ThreadAttributes,
     pub(crate) progress: Progress,
-    pub(crate) position: Position,
+    /// The number of its calls.
+    pub(crate) calls: u64,
+    /// Its latest call, until the chance of a stall after that has passed.
+    pub(crate) ended_call: Option<EndedCall>,
+    /// The breakpoint whose pass has been counted, and whose instruction is next.
+    pub(crate) at_breakpoint: Option<u64>,
+    /// The end of a stall for which its runtime keeps it suspended.
+    pub(crate) suspended_until: Option<u64>,
     pub(crate) precedence: Precedence,
     pub(crate) stretch: Stretch,
     /// In a traced run, its latest call, until its own code runs again.
@@ -192,7 +209,10 @@ impl Thread {
             tracee,
             attributes,
             progress: Progress::default(),
-            position: Position::default(),
+            calls: 0,
+            ended_call: Some(EndedCall::Start),
+            at_breakpoint: None,
+            suspended_until: None,
             precedence: Precedence::Normal,
             stretch: Stretch::default(),
             traced_call: None,
@@ -233,7 +253,7 @@ impl Thread {
     /// Returns the uptime at which its stall ends, if it has one.
     pub(super) fn end_of_stall(&self) -> Option<u64> {
         let is_parked = self.state == State::Parked(Wait::Stalled);
-        self.position.suspended_until.or(self.progress.deadline.filter(|_| is_parked))
+        self.suspended_until.or(self.progress.deadline.filter(|_| is_parked))
     }
 
     pub(crate) fn cpu_time(&self) -> u64 {
@@ -283,6 +303,12 @@ impl Thread {
             self.choices.count_wait();
             self.draw_priority();
         }
+    }
+
+    /// Moves it back before the breakpoint that it has executed, so that it runs the original instruction next.
+    pub(crate) fn return_to_breakpoint(&mut self, address: u64) {
+        self.tracee.rewind_breakpoint();
+        self.at_breakpoint = Some(address);
     }
 
     /// Makes its own code next.

@@ -4,14 +4,15 @@ use harness::low_level::text::one_line;
 
 use super::{
     conflicts::{ConflictSearch, DelayedUse, Use},
-    state::Conflict,
+    state::{Conflict, Explanation},
 };
 use crate::{
     abi::Id,
     kernel::state::Kernel,
     platform::{Hit, Watchlist},
-    stacks::threads::with_caller,
-    supervision::stall::{MAX_DESCRIBED_STALLS, Place},
+    races::stalls::breakpoints::Breakpoints,
+    stacks::{files::files_of, frames::with_caller, go::is_go_monitor, threads::Stacks},
+    supervision::stall::Place,
 };
 
 /// Returns what another thread does to the object of a delayed use, such as "writes `seats`".
@@ -39,90 +40,81 @@ fn describe_delayed(delayed: &DelayedUse, thread_label: &str) -> Option<String> 
     (!delayed.is_at_stall).then_some(line)
 }
 
-impl Kernel {
-    /// Begins the search for a thread that stalls in compiled code.
-    pub(crate) fn begin_conflict_search(&mut self, id: Id, place: &Place) {
+impl Explanation {
+    /// Begins the search for the current thread, which stalls in compiled code.
+    pub(crate) fn begin_conflict_search(
+        &mut self,
+        kernel: &Kernel,
+        stacks: &Stacks,
+        breakpoints: &Breakpoints,
+        place: &Place,
+    ) {
+        let id = kernel.threads.thread_id();
+        let thread = kernel.threads.existing_thread(id);
+
         // The real kernel has yet to make a call that passes, so a copy would lack its result. At an instruction, it has made that.
-        let is_calling = matches!(place, Place::Call(_)) && self.existing_thread(id).is_calling();
+        let is_calling = matches!(place, Place::Call(_)) && thread.is_calling();
         let is_compiled = matches!(place, Place::Call(_) | Place::Instruction { .. })
-            && !self.process_of(id).breakpoints.borrow().has_line_tracer;
-        let stalls = &mut self.threads.stalls;
-        let is_described = stalls.listed.is_among_last(place, MAX_DESCRIBED_STALLS);
-        let Some(explanation) = &mut stalls.explanation else { return };
-        if is_calling || !is_compiled || !is_described || !explanation.budget.admit_stall() {
+            && !breakpoints.has_line_tracer;
+        if is_calling || !is_compiled || !self.budget.admit_stall() {
             return;
         }
 
-        let thread = self.existing_thread(id);
-        let process = self.process_of(id);
-        let look_ahead = || thread.tracee.look_ahead(&self.files_of(id));
-        let foreseen = process.breakpoints.borrow().while_hidden(&thread.tracee, look_ahead);
-        let search = ConflictSearch::new(thread.process(), &self.stack(id), foreseen);
-
-        let explanation = self.threads.stalls.explanation.as_mut().expect("the run is explained");
-        explanation.intervals.entry(id).or_default().search = Some(search);
+        let look_ahead = || thread.tracee.look_ahead(&files_of(kernel, id));
+        let foreseen = breakpoints.while_hidden(&thread.tracee, look_ahead);
+        let search = ConflictSearch::new(thread.process(), &stacks.stack(kernel, id), foreseen);
+        self.intervals.entry(id).or_default().search = Some(search);
     }
 
     /// Returns the stalled threads whose searches concern the current one. Shared memory has the same address only in the same program.
-    fn searching_threads(&self) -> Vec<Id> {
-        let id = self.threads.thread_id();
-        let program = |id: Id| &self.process_of(id).memory.program().executable;
-        let intervals = self.threads.stalls.explanation.iter().flat_map(|all| &all.intervals);
-        let searching = intervals.filter(|(_, interval)| interval.search.is_some());
+    fn searching_threads(&self, kernel: &Kernel) -> Vec<Id> {
+        let id = kernel.threads.thread_id();
+        let program = |id: Id| &kernel.threads.process_of(id).memory.program().executable;
+        let searching = self.intervals.iter().filter(|(_, interval)| interval.search.is_some());
 
-        let is_other = |other: &Id| *other != id && self.threads.find_thread(*other).is_some();
+        let is_other = |other: &Id| *other != id && kernel.threads.find_thread(*other).is_some();
         let others = searching.map(|(stalled, _)| *stalled).filter(is_other);
         others.filter(|other| program(*other) == program(id)).collect()
     }
 
     /// Returns the accesses for which the current thread is watched.
-    pub(crate) fn watchlist(&self) -> Watchlist {
-        let Some(explanation) = &self.threads.stalls.explanation else {
-            return Watchlist::default();
-        };
-
+    pub(crate) fn watchlist(&self, kernel: &Kernel, stacks: &Stacks) -> Watchlist {
         let mut accesses = Vec::new();
-        for stalled in self.searching_threads() {
-            let search = explanation.intervals[&stalled].search.as_ref().expect("it searches");
-            accesses.extend(search.watched(search.process == self.threads.process_id()));
+        for stalled in self.searching_threads(kernel) {
+            let search = self.intervals[&stalled].search.as_ref().expect("it searches");
+            accesses.extend(search.watched(search.process == kernel.threads.process_id()));
         }
-        if accesses.is_empty() || self.is_go_monitor(self.threads.thread_id()) {
+        if accesses.is_empty() || is_go_monitor(&stacks.stack(kernel, kernel.threads.thread_id())) {
             return Watchlist::default();
         }
-        Watchlist { accesses, steps: explanation.budget.steps }
+        Watchlist { accesses, steps: self.budget.steps }
     }
 
     pub(crate) fn count_watched_steps(&mut self, steps: u32) {
-        if let Some(explanation) = &mut self.threads.stalls.explanation {
-            explanation.budget.steps -= steps;
-        }
+        self.budget.steps -= steps;
     }
 
     /// Offers an access of the current thread to each stalled one, as the other half of its race.
-    pub(crate) fn explain_hit(&mut self, hit: Hit) {
-        let id = self.threads.thread_id();
-        let process = self.threads.process_id();
-        let frames =
-            self.existing_thread(id).tracee.backtrace_from(hit.instruction, &self.files_of(id));
+    pub(crate) fn note_hit(&mut self, kernel: &Kernel, stacks: &Stacks, hit: Hit) {
+        let id = kernel.threads.thread_id();
+        let thread = kernel.threads.existing_thread(id);
+        let frames = thread.tracee.backtrace_from(hit.instruction, &files_of(kernel, id));
         let other = Use::new(hit.access, frames);
 
-        for stalled in self.searching_threads() {
-            let stalled_label = self.thread_label(stalled);
-            let explanation = self.threads.stalls.explanation.as_mut().expect("a thread searches");
-            let search = explanation.interval(stalled).search.as_mut().expect("it searches");
-            let delayed = search.offer(hit.access, other.as_ref(), search.process == process);
+        for stalled in self.searching_threads(kernel) {
+            let interval = self.intervals.get_mut(&stalled).expect("the thread stalls");
+            let search = interval.search.as_mut().expect("it searches");
+            let delayed =
+                search.offer(hit.access, other.as_ref(), search.process == thread.process());
             let Some((delayed, other)) = delayed.zip(other.as_ref()) else { continue };
 
+            let label = stacks.task_label(kernel, id);
             let action = describe_action(delayed, other);
-            let own_half = describe_delayed(delayed, &stalled_label);
-            let label = self.task_label(id);
             let mut lines =
                 vec![format!("meanwhile {label} {action}{}", with_caller(&other.frames))];
-            lines.extend(self.quote(&other.frames[0]));
-            lines.extend(own_half);
-
-            let explanation = self.threads.stalls.explanation.as_mut().expect("a thread searches");
-            explanation.interval(stalled).conflict = Some(Conflict { thread: id, lines });
+            lines.extend(stacks.sources.quote(&kernel.namespace, &other.frames[0]));
+            lines.extend(describe_delayed(delayed, &stacks.thread_label(kernel, stalled)));
+            interval.conflict = Some(Conflict { thread: id, lines });
         }
     }
 }

@@ -10,7 +10,10 @@ use libc::SOCK_STREAM;
 use syscalls::Sysno;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::event_order::{Delay, Event, EventLoop, EventOrder};
+use super::{
+    event_order::{Delay, Event},
+    state::Explanation,
+};
 use crate::{
     abi::{Address, EpollFlags, Id, SignalSet},
     kernel::{
@@ -23,6 +26,7 @@ use crate::{
         socket::state::Socket,
         state::Kernel,
     },
+    stacks::threads::Stacks,
     supervision::stall::{NoteKind, Place},
 };
 
@@ -95,33 +99,30 @@ fn members_of(epoll: &Description, pending: SignalSet) -> Vec<Member> {
     epoll.downcast::<Epoll>().map(|epoll| epoll.members(pending)).unwrap_or_default()
 }
 
-impl Kernel {
-    fn event_order(&mut self) -> Option<&mut EventOrder> {
-        Some(&mut self.threads.stalls.explanation.as_mut()?.event_order)
-    }
-
-    fn event_loop(&mut self, id: Id) -> Option<&mut EventLoop> {
-        self.event_order()?.loops.get_mut(&id)
-    }
-
+impl Explanation {
     /// Notes that a thread begins a stall.
-    pub(crate) fn explain_delay(&mut self, id: Id, place: &Place, length: u64) {
-        let now = self.clock.now();
-        let process = self.existing_thread(id).process();
-        self.report_with_guess(id);
+    pub(crate) fn begin_delay(&mut self, kernel: &mut Kernel, id: Id, place: &Place, length: u64) {
+        let now = kernel.clock.now();
+        let process = kernel.threads.existing_thread(id).process();
+        self.report_with_guess(kernel, id);
 
-        let Some(order) = self.event_order() else { return };
         let precedes_wait = matches!(place, Place::Call(name) if name == Sysno::epoll_ctl.name());
-        order
+        self.event_order
             .delays
             .insert(id, Delay { process, uptimes: now..=now + length, precedes_wait, early: None });
     }
 
     /// Notes an attempt of the current thread to wait on an epoll, before that takes its events.
-    pub(crate) fn explain_epoll_wait(&mut self, epoll: &Rc<Description>, timeout: Option<u64>) {
-        let id = self.threads.thread_id();
-        let is_main = id == self.threads.process_id();
-        let Some(order) = self.event_order() else { return };
+    pub(crate) fn note_epoll_wait(
+        &mut self,
+        kernel: &mut Kernel,
+        stacks: &Stacks,
+        epoll: &Rc<Description>,
+        timeout: Option<u64>,
+    ) {
+        let id = kernel.threads.thread_id();
+        let is_main = id == kernel.threads.process_id();
+        let order = &mut self.event_order;
         if !is_main {
             order.shared_epolls.insert(epoll.number());
         }
@@ -138,50 +139,41 @@ impl Kernel {
 
         own.epoll = Rc::downgrade(epoll);
         if known.is_none() {
-            let is_opaque = self.stack(id).is_empty();
-            self.event_loop(id).expect("it has just been added").is_opaque = is_opaque;
+            own.is_opaque = stacks.stack(kernel, id).is_empty();
         }
-        if self.progress().parked.is_none() {
-            self.begin_iteration(id, timeout);
+        let now = kernel.clock.now();
+        if kernel.progress().parked.is_none() {
+            order.begin_iteration(id, now, timeout);
         }
 
-        let now = self.clock.now();
-        self.event_loop(id).expect("it has been added").latest_attempt = now;
-        if let Some(input) = ready_input(&members_of(epoll, self.threads.pending().set())) {
-            self.deliver_event(id, &input);
-        } else if self.progress().deadline.is_some_and(|deadline| deadline <= now)
-            && let Some(timer) = self.event_loop(id).and_then(|own| own.timer.take())
+        let own = order.loops.get_mut(&id).expect("it has been added");
+        own.latest_attempt = now;
+        if let Some(input) = ready_input(&members_of(epoll, kernel.threads.pending().set())) {
+            self.deliver_event(kernel, id, &input);
+        } else if kernel.progress().deadline.is_some_and(|deadline| deadline <= now)
+            && let Some(timer) = own.timer.take()
         {
-            self.deliver_event(id, &Event::Timeout(timer.length_ms));
+            self.deliver_event(kernel, id, &Event::Timeout(timer.length_ms));
         }
     }
 
     /// Reports the events that a thread's loop will not get, because its process ends.
-    pub(crate) fn explain_end_of_loop(&mut self, id: Id) {
-        self.begin_iteration(id, None);
+    pub(crate) fn end_loop(&mut self, kernel: &mut Kernel, id: Id) {
+        self.event_order.begin_iteration(id, kernel.clock.now(), None);
 
-        let Some(order) = self.event_order() else { return };
         let is_own = |delay: &Delay| delay.early.as_ref().is_some_and(|(thread, _)| *thread == id);
-        let own = order.delays.iter().filter(|(_, delay)| is_own(delay));
-        for stalled in Vec::from_iter(own.map(|(stalled, _)| *stalled)) {
-            self.report_with_guess(stalled);
-        }
-    }
-
-    fn begin_iteration(&mut self, id: Id, timeout: Option<u64>) {
-        let now = self.clock.now();
-        if let Some(order) = self.event_order() {
-            order.begin_iteration(id, now, timeout);
+        let own = self.event_order.delays.iter().filter(|(_, delay)| is_own(delay));
+        for stalled in own.map(|(stalled, _)| *stalled).collect::<Vec<_>>() {
+            self.report_with_guess(kernel, stalled);
         }
     }
 
     /// Offers an event of a loop to each stall, as its early or its late one.
-    fn deliver_event(&mut self, id: Id, event: &Event) {
-        let now = self.clock.now();
-        let explanation = self.threads.stalls.explanation.as_mut().expect("the run is explained");
+    fn deliver_event(&mut self, kernel: &mut Kernel, id: Id, event: &Event) {
+        let now = kernel.clock.now();
 
         let mut complete = Vec::new();
-        for (stalled, delay) in &mut explanation.event_order.delays {
+        for (stalled, delay) in &mut self.event_order.delays {
             if *stalled != id && delay.uptimes.contains(&now) {
                 delay.offer(id, event);
             } else if delay.early.as_ref().is_some_and(|(thread, _)| *thread == id)
@@ -192,24 +184,24 @@ impl Kernel {
         }
 
         // Without a stall, the last events are the only clue.
-        if explanation.has_switches && explanation.event_order.loops[&id].is_opaque {
+        if self.has_switches && self.event_order.loops[&id].is_opaque {
             let text = format!("in the event loop of thread {id}, {event}");
-            self.recorder.note_order(NoteKind::Switch(xxh3_64(text.as_bytes())), text);
+            kernel.recorder.note_order(NoteKind::Switch(xxh3_64(text.as_bytes())), text);
         }
         for stalled in complete {
-            self.report_order(stalled, Some(event.clone()));
+            self.report_order(kernel, stalled, Some(event.clone()));
         }
     }
 
     /// Ends the delay of a thread, if it has one, although its late event has not come.
-    fn report_with_guess(&mut self, stalled: Id) {
-        let late = self.awaited_input(stalled);
-        self.report_order(stalled, late);
+    fn report_with_guess(&mut self, kernel: &mut Kernel, stalled: Id) {
+        let late = self.awaited_input(kernel, stalled);
+        self.report_order(kernel, stalled, late);
     }
 
     /// Returns the input that a stalled thread most likely owes to the loop of its early event.
-    fn awaited_input(&self, stalled: Id) -> Option<Event> {
-        let order = &self.threads.stalls.explanation.as_ref()?.event_order;
+    fn awaited_input(&self, kernel: &Kernel, stalled: Id) -> Option<Event> {
+        let order = &self.event_order;
         let delay = order.delays.get(&stalled)?;
         let (thread, _) = delay.early.as_ref()?;
         let epoll = order.loops.get(thread)?.epoll.upgrade();
@@ -217,7 +209,7 @@ impl Kernel {
             epoll.map(|epoll| members_of(&epoll, SignalSet::default())).unwrap_or_default();
 
         // A connection leads to the stalled process if that has its other end, or the listener that will accept it.
-        let descriptors = &self.threads.find_process(delay.process)?.descriptors;
+        let descriptors = &kernel.threads.find_process(delay.process)?.descriptors;
         let endpoints =
             descriptors.iter().filter_map(|(_, descriptor)| Endpoint::of(&descriptor.description));
         let ports = Vec::from_iter(endpoints.map(|endpoint| endpoint.local.port()));
@@ -240,10 +232,10 @@ impl Kernel {
     }
 
     /// Ends the delay of a thread, and reports its two events if it has both.
-    fn report_order(&mut self, stalled: Id, late: Option<Event>) {
-        let delay = self.event_order().and_then(|order| order.delays.remove(&stalled));
+    fn report_order(&mut self, kernel: &mut Kernel, stalled: Id, late: Option<Event>) {
+        let delay = self.event_order.delays.remove(&stalled);
         let Some(Delay { process, early: Some((thread, early)), .. }) = delay else { return };
-        let is_opaque = self.event_loop(thread).is_some_and(|own| own.is_opaque);
+        let is_opaque = self.event_order.loops.get(&thread).is_some_and(|own| own.is_opaque);
 
         let late = match late {
             None => return,
@@ -258,7 +250,7 @@ impl Kernel {
         // Two events with one name have no order that a user could see.
         if early != late {
             let text = format!("in the event loop of thread {thread}, {early} before {late}");
-            self.recorder.note_order(NoteKind::Meanwhile(stalled), text);
+            kernel.recorder.note_order(NoteKind::Meanwhile(stalled), text);
         }
     }
 }

@@ -4,12 +4,9 @@
 //! tracer does the same work in both. So a tracer reports the same passes whether or not a stall could be drawn there, and how it
 //! goes on depends only on the counts here and on the stalls that have struck.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    rc::Rc,
-};
+use std::collections::BTreeMap;
 
-use crate::{abi::Id, code::Frame, supervision::stall::Place};
+use crate::supervision::stall::Place;
 
 /// The number of a line's passes that are all reported, in each test. Few races need a later round of a loop.
 const EXACT_PASSES: u64 = 32;
@@ -19,8 +16,6 @@ const REPORTS_PER_GAP: u64 = 2;
 const MAX_REPORTS: u64 = 256;
 /// The number of distinct lines that a node counts. Any further one is hot from the start.
 const MAX_LINES: usize = 1 << 17;
-/// The number of a thread's latest lines that are kept. The check of a race is usually among them when its thread stalls before the act.
-const RECENT_LINES: usize = 4;
 
 /// How a tracer goes on with a line.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -59,10 +54,6 @@ pub(crate) struct Lines {
     pub(crate) test: u64,
     /// It changes whenever tracers must forget their gaps: at a new test, and at a stall, which a report should explain.
     pub(crate) revision: u64,
-    /// The revision that each process has seen.
-    pub(crate) revisions: BTreeMap<Id, u64>,
-    /// The texts of the files that have been needed, by line.
-    pub(crate) sources: BTreeMap<String, Rc<[String]>>,
 }
 
 impl Lines {
@@ -102,23 +93,6 @@ impl Lines {
             passes => Reporting::After(passes.saturating_sub(EXACT_PASSES) / REPORTS_PER_GAP),
         };
         Some(LineCount { pass: counts.passes, pass_in_test: counts.passes_in_test, reporting })
-    }
-}
-
-/// The latest lines of one thread, from the oldest.
-#[derive(Default)]
-pub(crate) struct RecentLines(VecDeque<Frame>);
-
-impl RecentLines {
-    pub(crate) fn push(&mut self, frame: Frame) {
-        if self.0.len() == RECENT_LINES {
-            self.0.pop_front();
-        }
-        self.0.push_back(frame);
-    }
-
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Frame> {
-        self.0.iter()
     }
 }
 

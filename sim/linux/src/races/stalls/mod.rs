@@ -1,4 +1,4 @@
-//! The counts and the draws that decide on stalls. They know no kernel.
+//! The counts and the draws that decide on stalls. They read no thread of the kernel, and hold none.
 
 pub(crate) mod breakpoints;
 pub(crate) mod delays;

@@ -2,25 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use libc::c_int;
-
-use super::{lines::RecentLines, odds::EpochCounts};
-use crate::{
-    code::Frame,
-    platform::{DebugRegisters, StackPoint},
-    supervision::stall::Stall,
-};
-
-/// The call that a thread has just ended.
-#[derive(Clone, Copy)]
-pub(crate) enum EndedCall {
-    /// It is new.
-    Start,
-    Call {
-        number: u64,
-        has_waited: bool,
-    },
-}
+use super::odds::EpochCounts;
+use crate::{platform::DebugRegisters, supervision::stall::Stall};
 
 /// A call with a site, which is the context of its thread's next one.
 #[derive(Clone, Copy, Default)]
@@ -32,66 +15,31 @@ pub(crate) struct SiteCall {
 }
 
 /// The part that lasts as long as its thread.
-pub(crate) struct Position {
-    pub(crate) calls: u64,
-    /// Its latest call, until the chance of a stall after that has passed.
-    pub(crate) ended_call: Option<EndedCall>,
-    /// The site of that call, if it has one and has not been reported.
+#[derive(Default)]
+pub(crate) struct ThreadPlaces {
+    /// The site of its latest call, if it has one and has not been reported.
     pub(crate) ended_site: Option<u32>,
     /// Its latest call with a site.
     pub(crate) last_site: Option<SiteCall>,
-    /// Whether its own code has run since that call.
+    /// Whether its own code has run since its latest call.
     pub(crate) has_run: bool,
-    /// The breakpoint whose pass has been counted, and whose instruction is next.
-    pub(crate) at_breakpoint: Option<u64>,
     pub(crate) debug_registers: DebugRegisters,
-    pub(crate) recent_lines: RecentLines,
     /// The stall at its latest line, until the thread has released its interpreter's lock for that.
     pub(crate) due_stall: Option<Stall>,
-    /// The end of a stall for which its runtime keeps it suspended, and its stack there.
-    pub(crate) suspended_until: Option<u64>,
-    pub(crate) suspended_stack: Vec<Frame>,
-    /// Its name in its language, once it has reported a line of Java.
-    pub(crate) runtime_name: Option<String>,
-    /// The latest fatal signal that it has handled, and in a traced run its place at that time.
-    pub(crate) handled_crash: Option<(c_int, Option<StackPoint>)>,
     pub(crate) passes: Passes,
 }
 
-impl Default for Position {
-    fn default() -> Self {
-        Self {
-            calls: 0,
-            ended_call: Some(EndedCall::Start),
-            ended_site: None,
-            last_site: None,
-            has_run: false,
-            at_breakpoint: None,
-            debug_registers: DebugRegisters::default(),
-            recent_lines: RecentLines::default(),
-            due_stall: None,
-            suspended_until: None,
-            suspended_stack: Vec::new(),
-            runtime_name: None,
-            handled_crash: None,
-            passes: Passes::default(),
-        }
-    }
-}
-
-impl Position {
-    /// Drops the counts of an earlier period.
-    pub(crate) fn enter_period(&mut self, period: u64) {
+impl ThreadPlaces {
+    /// Drops the counts of an earlier period. `calls` is the number of the thread's calls.
+    pub(crate) fn enter_period(&mut self, period: u64, calls: u64) {
         if self.passes.period != period {
-            self.passes = Passes { period, first_call: self.calls, ..Passes::default() };
+            self.passes = Passes { period, first_call: calls, ..Passes::default() };
             self.debug_registers = DebugRegisters::default();
         }
     }
 
     /// Drops all that refers to the code of the previous program.
     pub(crate) fn enter_program(&mut self) {
-        self.handled_crash = None;
-        self.at_breakpoint = None;
         self.debug_registers = DebugRegisters::default();
         self.passes.batches.clear();
         self.passes.of_breakpoints.clear();

@@ -62,7 +62,7 @@ pub(crate) fn execveat(
 
     kernel.record_call();
     kernel.abandon_shared_mutexes(kernel.threads.process_id());
-    kernel.threads.become_only_thread();
+    kernel.become_only_thread();
     kernel.load_executable(&executable, &path, arguments, environment).map(|()| Reply::Never)
 }
 

@@ -13,6 +13,7 @@ use crate::{
         file::{description::Description, device::Device, regular::HostFile},
         fs::{claims::Usage, location::OwnFile},
         memory::address_space::{Backing, SharedAddress},
+        notice::Notice,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
     },
@@ -65,15 +66,15 @@ pub(crate) fn mmap(
     }
 
     if flags.contains(MapFlags::MAP_FIXED) {
-        release_code(kernel, hint, length);
+        kernel.announce(&Notice::Unmaps(pages(hint.address(), length)));
     }
-    let process = kernel.threads.process();
     if access.contains(ProtFlags::PROT_EXEC) {
-        process.breakpoints.borrow_mut().expect_code();
+        kernel.announce(&Notice::MapsCode);
     }
 
     // The dynamic loader makes most mappings, and needs no further stop for them.
-    let hides_shared = process.memory.shared_within(pages(hint.address(), length)).next().is_some();
+    let memory = &kernel.threads.process().memory;
+    let hides_shared = memory.shared_within(pages(hint.address(), length)).next().is_some();
     if is_unchanged && !is_shared && !hides_shared {
         return Ok(Reply::Pass);
     }
@@ -107,12 +108,6 @@ fn check_anonymous(
     Ok(())
 }
 
-/// Removes the breakpoints of the modules whose mappings are about to change.
-fn release_code(kernel: &mut Kernel, start: UserPtr, length: u64) {
-    let (thread, process) = kernel.threads.thread_and_process();
-    process.breakpoints.borrow_mut().release(&thread.tracee, &pages(start.address(), length));
-}
-
 /// Handles memory that becomes both writable and executable. In a process with a shared mapping that may become writable, it
 /// handles all memory that does.
 pub(crate) fn mprotect(
@@ -121,15 +116,12 @@ pub(crate) fn mprotect(
     length: u64,
     access: ProtFlags,
 ) -> Outcome {
-    let (thread, process) = kernel.threads.thread_and_process();
     let addresses = pages(start.address(), length);
-
-    // The program may change or copy its code there.
     if access.contains(ProtFlags::PROT_EXEC) {
-        process.breakpoints.borrow_mut().abandon(&thread.tracee, addresses.clone());
+        kernel.announce(&Notice::MayChangeCode(addresses.clone()));
     }
 
-    for range in process.memory.shared_within(addresses) {
+    for range in kernel.threads.process().memory.shared_within(addresses) {
         if let Backing::File(key) = range.backing() {
             kernel.page_cache.allow_writes(key);
         }
@@ -158,7 +150,7 @@ pub(super) fn map_real_descriptor(
 }
 
 pub(crate) fn munmap(kernel: &mut Kernel, start: UserPtr, length: u64) -> Outcome {
-    release_code(kernel, start, length);
+    kernel.announce(&Notice::Unmaps(pages(start.address(), length)));
     let (thread, process) = kernel.threads.thread_and_process();
     let addresses = pages(start.address(), length);
     process.memory.set_path(addresses.clone(), None);
@@ -177,7 +169,7 @@ pub(crate) fn mremap(
     old_length: u64,
     new_length: u64,
 ) -> Outcome {
-    release_code(kernel, old, old_length);
+    kernel.announce(&Notice::Unmaps(pages(old.address(), old_length)));
     let (thread, process) = kernel.threads.thread_and_process();
     let Some(shared) = process.memory.shared_at(old.address()) else { return Ok(Reply::Pass) };
 

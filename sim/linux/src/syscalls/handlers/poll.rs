@@ -12,6 +12,7 @@ use crate::{
     },
     kernel::{
         file::epoll::{Epoll, nest},
+        notice::Notice,
         readiness::ALWAYS_REPORTED,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
@@ -103,7 +104,7 @@ pub(crate) fn epoll_wait(
     timeout: PollTimeout,
 ) -> Outcome {
     let description = kernel.description(fd)?;
-    kernel.explain_epoll_wait(&description, timeout.0);
+    kernel.announce(&Notice::WaitsOnEpoll { epoll: &description, timeout: timeout.0 });
     let mut epoll = description.downcast::<Epoll>().ok_or(Errno::EINVAL)?;
     if !(1..=MAX_EVENTS).contains(&capacity) {
         return Err(Errno::EINVAL);

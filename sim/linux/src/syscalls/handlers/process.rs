@@ -24,6 +24,7 @@ use crate::{
     kernel::{
         clock::TIMER_SLACK_NS,
         credentials::Capability,
+        notice::Notice,
         routines::call::{OK, Outcome, Reply, value},
         state::Kernel,
         threads::thread::{MAX_NAME_BYTES, Wait},
@@ -81,6 +82,8 @@ pub(crate) fn clone(
     if flags.contains(CloneFlags::CHILD_CLEARTID) {
         child.exit_futex = id_in_child;
     }
+    kernel.announce(&Notice::Cloned(id, flags));
+
     if flags.contains(CloneFlags::PIDFD) {
         install_pidfd(kernel, id, OFlag::empty())?;
     }
@@ -94,7 +97,7 @@ pub(crate) fn clone(
     }
 
     if flags.contains(CloneFlags::THREAD) {
-        kernel.add_thread_to_runtimes(id);
+        kernel.announce(&Notice::ThreadIsReady(id));
     }
 
     // The child's `execve` or its end finishes a vfork.
@@ -155,7 +158,7 @@ pub(crate) fn exit(kernel: &mut Kernel, code: c_int) -> Outcome {
     // once it has gone.
     let futex = kernel.threads.thread().exit_futex;
     let is_cleared = !futex.is_null() && kernel.store(futex, &0).is_ok();
-    kernel.threads.end_thread(kernel.threads.thread_id());
+    kernel.end_thread(kernel.threads.thread_id());
     if is_cleared {
         kernel.wake_futex(kernel.shared_futex(process, futex.address()), u32::MAX, 1);
     }

@@ -228,7 +228,7 @@ pub(crate) fn connect(
         Err(error) => return refuse_target(kernel, &description, address, length, error),
     };
 
-    if kernel.connect_java_agent(fd, &name.address)? {
+    if kernel.with_observer(|observer, kernel| observer.accept(kernel, fd, &name.address))? {
         return OK;
     }
 

@@ -11,6 +11,7 @@ use zerocopy::FromZeros as _;
 use crate::{
     abi::{CLOCK_TICK_NS, ClockKind, Rusage, SECOND_NS, Timespec, Timeval, Timezone, Tms, UserPtr},
     kernel::{
+        notice::Notice,
         routines::call::{OK, Outcome, value},
         state::Kernel,
         threads::thread::Wait,
@@ -21,8 +22,8 @@ use crate::{
 fn read_clock(kernel: &mut Kernel, clock: clockid_t) -> Result<u64, Errno> {
     kernel.threads.process().memory.expire_time();
 
-    if let (Some(watch), Ok(ClockKind::Wall)) = (&mut kernel.watch, ClockKind::of(clock)) {
-        watch.note_wall_read(kernel.clock.now());
+    if matches!(ClockKind::of(clock), Ok(ClockKind::Wall)) {
+        kernel.announce(&Notice::ReadsWallClock);
     }
 
     let time = match ClockKind::of(clock)? {

@@ -5,4 +5,5 @@ pub(crate) mod inodes;
 pub(crate) mod paths;
 pub(crate) mod permissions;
 mod sharing;
+mod temporary_names;
 mod terminals;

@@ -6,7 +6,10 @@ use nix::errno::Errno;
 use super::loading::set_ids;
 use crate::{
     abi::{Id, PathPtr, SignalInfo, UserPtr},
-    kernel::{fs::status::Status, recorder::exit_of, state::Kernel, threads::process::Process},
+    kernel::{
+        fs::status::Status, notice::Notice, recorder::exit_of, state::Kernel,
+        threads::process::Process,
+    },
     platform::{Cause, Delivery, FatalSignal, StartIds, recording::Ending},
 };
 
@@ -32,7 +35,7 @@ impl Kernel {
 
         let program = thread.tracee.execute(path, arguments, environment, ids)?;
         thread.leave_call();
-        thread.position.enter_program();
+        thread.at_breakpoint = None;
         thread.exit_futex = UserPtr::NULL;
         thread.robust_list = UserPtr::NULL;
         thread.attributes.name_after(path);
@@ -42,7 +45,9 @@ impl Kernel {
         process.replace_program(program);
         process.started.get_or_insert(self.clock.read(CLOCK_BOOTTIME));
 
-        for fd in process.descriptors.select(|_, descriptor| descriptor.closes_on_exec) {
+        let closed = process.descriptors.select(|_, descriptor| descriptor.closes_on_exec);
+        self.announce(&Notice::Executed);
+        for fd in closed {
             self.close(fd)?;
         }
         self.release_vfork_parent(self.threads.process_id());
@@ -50,20 +55,38 @@ impl Kernel {
         Ok(())
     }
 
+    /// Ends a thread that is not its process's last.
+    pub(crate) fn end_thread(&mut self, id: Id) {
+        self.announce(&Notice::ThreadEnds(id));
+        self.threads.end_thread(id);
+    }
+
+    /// Ends the other threads of the current process, and gives the current one the id of the process.
+    pub(crate) fn become_only_thread(&mut self) {
+        let old = self.threads.thread_id();
+        let new = self.threads.process_id();
+        for other in self.threads.threads_of(new).into_iter().filter(|id| *id != old) {
+            self.end_thread(other);
+        }
+
+        self.threads.take_process_id();
+        self.announce(&Notice::Renumbered { old, new });
+    }
+
     /// Ends a process with a wait status.
     pub(crate) fn end_process(&mut self, id: Id, status: c_int) {
         self.abandon_shared_mutexes(id);
         self.end_sdk_message(id, status);
+        self.announce(&Notice::ProcessEnds(id));
         for thread in self.threads.threads_of(id) {
-            self.explain_end_of_stall(thread);
+            self.announce(&Notice::ThreadEnds(thread));
         }
-        self.explain_end_of_loop(id);
         self.record_ending(id, Ending::Exit(exit_of(status)));
 
         let is_of_command = self.threads.find_process(id).is_some_and(|it| it.command.is_some());
         if !is_of_command && status != 0 && WIFEXITED(status) {
             let threads = self.threads.threads_of(id).into_iter();
-            let calls = threads.map(|thread| self.threads.thread_mut(thread).position.calls).sum();
+            let calls = threads.map(|thread| self.threads.existing_thread(thread).calls).sum();
             self.recorder.record_failed_process(calls);
         }
         let signals = self.threads.end_process(id, status);
@@ -124,7 +147,7 @@ impl Kernel {
             return self.end_by_signal(FatalSignal { info: delivery.info, cause });
         }
 
-        self.watch_handler(delivery.info.number);
+        self.announce(&Notice::EntersHandler(delivery.info.number));
         if self.threads.thread().tracee.enter_handler(delivery, cause).is_err() {
             self.end_by_bad_frame();
         }
@@ -137,8 +160,7 @@ impl Kernel {
     }
 
     fn end_by_signal(&mut self, signal: FatalSignal) {
-        self.report_crash(&signal);
-        self.dump_core(signal);
+        self.announce(&Notice::Dies(signal));
         self.end_process(self.threads.process_id(), signal.info.number);
     }
 }

@@ -126,7 +126,9 @@ impl Kernel {
     ) -> Result<(), Errno> {
         let location = &executable.location;
         let shown = location.absolute();
-        let arguments = self.add_java_agent(&shown, arguments, environment)?;
+        let arguments = self.with_observer(|observer, kernel| {
+            observer.amend_arguments(kernel, &shown, arguments, environment)
+        })?;
         let real = self.namespace.aliases().real(&shown);
         let (status, shows_path) = match location {
             Location::Own(own) => {

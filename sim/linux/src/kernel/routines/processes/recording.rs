@@ -1,4 +1,4 @@
-//! The facts that a debugger needs beside the requests of a recording: times, names, endings and the first stall.
+//! The facts that a debugger needs beside the requests of a recording: times, names and endings.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ impl Kernel {
 
         let process = self.threads.process_id();
         let label = |id| {
-            let thread = self.existing_thread(id);
+            let thread = self.threads.existing_thread(id);
             thread.tracee.label(id, &thread.attributes.name)
         };
         let threads = self.threads.threads_of(process).into_iter().map(label).collect();
@@ -39,15 +39,6 @@ impl Kernel {
     pub(crate) fn record_ending(&self, process: Id, ending: Ending) {
         if let Some(recording) = self.session.recording() {
             recording.end_program(process, ending, self.story_time());
-        }
-    }
-
-    /// Notes that the current thread stalls. Few of the stalls that a seed draws matter for its failure, so those are left out.
-    pub(crate) fn record_listed_stall(&self) {
-        if let Some(recording) = self.session.recording()
-            && !self.threads.stalls.are_drawn
-        {
-            recording.add_stall(self.threads.process_id(), self.threads.thread_id());
         }
     }
 }

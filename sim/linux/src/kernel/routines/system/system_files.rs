@@ -226,7 +226,7 @@ impl Kernel {
 
         match path {
             SDK_FILE => self.recorder.accepts_assertions.then_some(SystemFile::SdkOutput),
-            EVENTS_FILE => self.watch.is_some().then_some(SystemFile::TestEvents),
+            EVENTS_FILE => self.recorder.is_watched.then_some(SystemFile::TestEvents),
             SDK_LIBRARY => {
                 self.check_sdk_start();
                 None
