@@ -10,7 +10,7 @@ use object::{
 use zerocopy::{FromBytes, Immutable, IntoBytes, little_endian::U64};
 
 pub(super) type Elf<'a> = ElfFile64<'a, LittleEndian>;
-type Segment = ProgramHeader64<LittleEndian>;
+pub(super) type ProgramHeader = ProgramHeader64<LittleEndian>;
 
 /// An executable segment. Most files have one, and those that BOLT has optimized have two. Its ranges do not overflow.
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable)]
@@ -64,7 +64,7 @@ pub(super) fn position(segments: &[CodeSegment], address: u64) -> Option<u64> {
     Some(positions(segments, &(address..address))?.start as u64)
 }
 
-fn loaded<'a>(elf: &Elf<'a>) -> impl Iterator<Item = &'a Segment> {
+fn loaded<'a>(elf: &Elf<'a>) -> impl Iterator<Item = &'a ProgramHeader> {
     elf.elf_program_headers().iter().filter(|segment| segment.p_type(LittleEndian) == PT_LOAD)
 }
 

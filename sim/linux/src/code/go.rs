@@ -22,14 +22,14 @@ const UNIT: usize = 28;
 pub(super) struct GoTable {
     address: u64,
     bytes: Vec<u8>,
-    layout: Layout,
+    layout: TableLayout,
     /// The addresses of each function in ascending order, and the offset of the fields of its record.
     pub(super) functions: Vec<(Range<u64>, usize)>,
 }
 
 /// The offsets of a table's parts. The oldest version has one unit, and counts most offsets from the start of the table.
 #[derive(Default)]
-struct Layout {
+struct TableLayout {
     magic: u64,
     /// The address to which those of functions are relative, and their size in bytes.
     base: u64,
@@ -42,7 +42,7 @@ struct Layout {
     records: usize,
 }
 
-impl Layout {
+impl TableLayout {
     fn read(bytes: &[u8], elf: &Elf<'_>) -> Option<Self> {
         let word = |index: usize| number(bytes, 8 + 8 * index, 8);
         let magic = number(bytes, 0, 4)?;
@@ -95,8 +95,8 @@ impl GoTable {
         let is_table = |name: &str| name.ends_with(".gopclntab");
         let section = elf.sections().find(|section| section.name().is_ok_and(is_table))?;
         let bytes = section.data().ok()?;
-        let layout = Layout::read(bytes, elf)?;
-        let Layout { base, width, index, records, .. } = layout;
+        let layout = TableLayout::read(bytes, elf)?;
+        let TableLayout { base, width, index, records, .. } = layout;
 
         // The index has an address and the offset of a record for each function, and then the end of the last.
         let cell = |position: usize| number(bytes, index + width * position, width);

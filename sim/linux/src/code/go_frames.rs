@@ -26,7 +26,7 @@ const ENDS_STACK: u64 = 0b11;
 const MAX_INLINE_DEPTH: usize = 64;
 
 /// The offsets that differ between versions.
-struct Layout {
+struct FrameLayout {
     /// In a function's record: its flags, the number of its data, and its further runs.
     flags: usize,
     data_count: usize,
@@ -39,7 +39,7 @@ struct Layout {
     data_address: usize,
 }
 
-const LAYOUT_1_18: Layout = Layout {
+const LAYOUT_1_18: FrameLayout = FrameLayout {
     flags: 33,
     data_count: 35,
     runs: 36,
@@ -48,7 +48,7 @@ const LAYOUT_1_18: Layout = Layout {
     call_parent: 16,
     data_address: 38 * 8,
 };
-const LAYOUT_1_20: Layout = Layout {
+const LAYOUT_1_20: FrameLayout = FrameLayout {
     flags: 37,
     data_count: 39,
     runs: 40,
@@ -60,7 +60,7 @@ const LAYOUT_1_20: Layout = Layout {
 
 pub(super) struct GoFrames {
     table: GoTable,
-    layout: Option<Layout>,
+    layout: Option<FrameLayout>,
     /// The data of the functions, which has their inlined calls.
     data: Vec<u8>,
     /// The variables that the runtime uses as it adds a goroutine. One of them lists all goroutines.
@@ -76,7 +76,7 @@ fn bytes_from<'a>(elf: &Elf<'a>, address: u64) -> Option<&'a [u8]> {
 }
 
 /// Finds the data of the functions through the description of the module, which begins with the addresses of the table and of its names.
-fn function_data<'a>(elf: &Elf<'a>, table: &GoTable, layout: &Layout) -> Option<&'a [u8]> {
+fn function_data<'a>(elf: &Elf<'a>, table: &GoTable, layout: &FrameLayout) -> Option<&'a [u8]> {
     let start = table.addresses_of_header_and_names();
     let mut sections = elf.sections().filter(|section| section.kind() == SectionKind::Data);
     let address = sections.find_map(|section| {

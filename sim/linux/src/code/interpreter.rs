@@ -7,12 +7,13 @@ use std::mem::offset_of;
 
 use object::{
     LittleEndian,
-    elf::{EM_X86_64, FileHeader64, PT_INTERP, ProgramHeader64},
+    elf::{EM_X86_64, FileHeader64, PT_INTERP},
     pod,
 };
 
+use super::elf::ProgramHeader;
+
 type Header = FileHeader64<LittleEndian>;
-type Segment = ProgramHeader64<LittleEndian>;
 
 const MAGIC: &[u8] = b"\x7fELF\x02\x01";
 const MAX_PATH_BYTES: u64 = 4_096;
@@ -37,9 +38,9 @@ impl Interpreter {
 
         let table = header.e_phoff.get(LittleEndian);
         let count = header.e_phnum.get(LittleEndian).into();
-        let bytes = read(table, count * size_of::<Segment>());
+        let bytes = read(table, count * size_of::<ProgramHeader>());
         let (segments, _) =
-            pod::slice_from_bytes::<Segment>(&bytes, count).or(Err(NotExecutable))?;
+            pod::slice_from_bytes::<ProgramHeader>(&bytes, count).or(Err(NotExecutable))?;
         let Some(index) = segments.iter().position(|it| it.p_type.get(LittleEndian) == PT_INTERP)
         else {
             return Ok(None);
@@ -49,7 +50,7 @@ impl Interpreter {
         let length = segment.p_filesz.get(LittleEndian).min(MAX_PATH_BYTES);
         let mut path = read(segment.p_offset.get(LittleEndian), length as usize);
         path.truncate(path.iter().position(|byte| *byte == 0).ok_or(NotExecutable)?);
-        Ok(Some(Self { path, position: table + (index * size_of::<Segment>()) as u64 }))
+        Ok(Some(Self { path, position: table + (index * size_of::<ProgramHeader>()) as u64 }))
     }
 
     /// Returns the writes that give a file of some length another loader. Its name goes beyond the last page that is mapped.
@@ -60,8 +61,8 @@ impl Interpreter {
             |offset: usize, value: u64| (self.position + offset as u64, value.to_le_bytes().into());
 
         vec![
-            field(offset_of!(Segment, p_offset), at),
-            field(offset_of!(Segment, p_filesz), name.len() as u64),
+            field(offset_of!(ProgramHeader, p_offset), at),
+            field(offset_of!(ProgramHeader, p_filesz), name.len() as u64),
             (at, name),
         ]
     }

@@ -23,7 +23,7 @@ pub(super) const MAX_PACKET_BYTES: usize = 16 << 10;
 const INTERRUPT: u8 = 3;
 const CHECKSUM_BYTES: usize = 2;
 
-struct Socket {
+struct GdbSocket {
     file: File,
     input: RefCell<VecDeque<u8>>,
     output: RefCell<Vec<u8>>,
@@ -32,11 +32,11 @@ struct Socket {
 }
 
 #[derive(Clone)]
-pub(super) struct Connection(Rc<Socket>);
+pub(super) struct GdbConnection(Rc<GdbSocket>);
 
-impl Connection {
+impl GdbConnection {
     pub(super) fn new(socket: OwnedFd) -> Self {
-        Self(Rc::new(Socket {
+        Self(Rc::new(GdbSocket {
             file: socket.into(),
             input: RefCell::default(),
             output: RefCell::default(),
@@ -136,7 +136,7 @@ impl Connection {
     }
 }
 
-impl gdbstub::conn::Connection for Connection {
+impl gdbstub::conn::Connection for GdbConnection {
     type Error = io::Error;
 
     fn write(&mut self, byte: u8) -> io::Result<()> {

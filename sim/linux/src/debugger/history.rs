@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Cause {
+pub(super) enum StopCause {
     Step,
     Trigger(Trigger),
     /// The program has just reached its end in this start of its node.
@@ -22,14 +22,14 @@ pub(super) enum Cause {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Stop {
+pub(super) struct ThreadStop {
     pub(super) thread: Id,
-    pub(super) cause: Cause,
+    pub(super) cause: StopCause,
 }
 
 /// A single step of a thread.
 #[derive(Clone, Copy)]
-struct Step {
+struct SingleStep {
     thread: Id,
     /// The address of its instruction.
     from: Option<u64>,
@@ -39,7 +39,7 @@ pub(super) struct History {
     pub(super) cursor: Cursor,
     pub(super) trail: Option<Trail>,
     /// The first trigger that another thread has met while gdb has wanted only one to run.
-    pub(super) deferred: Option<(Moment, Stop)>,
+    pub(super) deferred: Option<(Moment, ThreadStop)>,
 }
 
 impl History {
@@ -56,8 +56,8 @@ impl History {
     }
 
     /// Returns a stop of the thread whose turn it is.
-    pub(super) fn stop(&self, cause: Cause) -> Stop {
-        Stop { thread: self.cursor.turn().thread, cause }
+    pub(super) fn stop(&self, cause: StopCause) -> ThreadStop {
+        ThreadStop { thread: self.cursor.turn().thread, cause }
     }
 
     /// Runs up to the next trigger of any thread, or until a thread has made a step.
@@ -65,28 +65,33 @@ impl History {
         &mut self,
         wanted: &UserTriggers,
         stepped: Option<Id>,
-    ) -> Result<Stop, Halt> {
+    ) -> Result<ThreadStop, Halt> {
         if let Some((moment, stop)) = self.deferred.take()
-            && matches!(stop.cause, Cause::Trigger(trigger) if wanted.contains(trigger))
+            && matches!(stop.cause, StopCause::Trigger(trigger) if wanted.contains(trigger))
         {
             self.uninterrupted(|history| history.cursor.seek(&moment))?;
             return Ok(stop);
         }
 
-        let step = stepped.map(|thread| Step { thread, from: self.cursor.instruction_of(thread) });
+        let step =
+            stepped.map(|thread| SingleStep { thread, from: self.cursor.instruction_of(thread) });
         self.advance(wanted, step)
     }
 
     /// Steps a thread while gdb takes the others for stopped, as it does to pass a breakpoint. It then accepts no stop of another. But they
     /// run if the thread stalls or makes a call, so their first stop is deferred.
-    pub(super) fn step_alone(&mut self, wanted: &UserTriggers, thread: Id) -> Result<Stop, Halt> {
+    pub(super) fn step_alone(
+        &mut self,
+        wanted: &UserTriggers,
+        thread: Id,
+    ) -> Result<ThreadStop, Halt> {
         let later = self.cursor.moment.turn + 1..self.cursor.start().turns.end;
         if !later.into_iter().any(|turn| self.cursor.turn_at(turn).thread == thread) {
             return self.step_in_last_turn(wanted, thread);
         }
 
         // gdb has removed the breakpoint that it passes, which the others may meet too.
-        let step = Step { thread, from: self.cursor.instruction_of(thread) };
+        let step = SingleStep { thread, from: self.cursor.instruction_of(thread) };
         let mut wanted = wanted.clone();
         if let Some(address) = step.from {
             wanted.add_breakpoint(address, self.cursor.player());
@@ -100,15 +105,19 @@ impl History {
         self.advance(&UserTriggers::default(), Some(step))
     }
 
-    fn step_in_last_turn(&mut self, wanted: &UserTriggers, thread: Id) -> Result<Stop, Halt> {
+    fn step_in_last_turn(&mut self, wanted: &UserTriggers, thread: Id) -> Result<ThreadStop, Halt> {
         if self.cursor.turn().thread != thread || self.cursor.moment.is_end() {
-            return Ok(Stop { thread, cause: Cause::End });
+            return Ok(ThreadStop { thread, cause: StopCause::End });
         }
         let cause = self.run_turn(wanted, true)?;
-        Ok(Stop { thread, cause: cause.unwrap_or(Cause::Step) })
+        Ok(ThreadStop { thread, cause: cause.unwrap_or(StopCause::Step) })
     }
 
-    fn advance(&mut self, wanted: &UserTriggers, step: Option<Step>) -> Result<Stop, Halt> {
+    fn advance(
+        &mut self,
+        wanted: &UserTriggers,
+        step: Option<SingleStep>,
+    ) -> Result<ThreadStop, Halt> {
         let is_stepped =
             |cursor: &Cursor| step.is_some_and(|step| step.thread == cursor.turn().thread);
         loop {
@@ -122,32 +131,38 @@ impl History {
             let is_last = self.cursor.is_in_last_turn_of_start();
             if is_last && (step.is_some() || self.cursor.is_in_last_start()) {
                 let thread = step.map_or(self.cursor.turn().thread, |step| step.thread);
-                return Ok(Stop { thread, cause: Cause::End });
+                return Ok(ThreadStop { thread, cause: StopCause::End });
             }
 
             if let Some(trigger) = self.enter_next_turn(wanted)? {
-                return Ok(self.stop(Cause::Trigger(trigger)));
+                return Ok(self.stop(StopCause::Trigger(trigger)));
             }
 
             // A stall ends a turn before the instruction, which the thread must still run.
-            if let Some(Step { thread, from }) = step
+            if let Some(SingleStep { thread, from }) = step
                 && is_stepped(&self.cursor)
                 && self.cursor.instruction_of(thread) != from
             {
-                return Ok(self.stop(Cause::Step));
+                return Ok(self.stop(StopCause::Step));
             }
         }
     }
 
     /// Runs the present turn, or one instruction of it. Returns the cause of a stop, if there is one.
-    fn run_turn(&mut self, wanted: &UserTriggers, is_step: bool) -> Result<Option<Cause>, Halt> {
+    fn run_turn(
+        &mut self,
+        wanted: &UserTriggers,
+        is_step: bool,
+    ) -> Result<Option<StopCause>, Halt> {
         let triggers = wanted.triggers(self.cursor.player());
         let arrival =
             if is_step { self.cursor.step(&triggers)? } else { self.cursor.resume(&triggers)? };
 
         Ok(match arrival {
-            Some(arrival) => Some(arrival.first_of(&triggers).map_or(Cause::Step, Cause::Trigger)),
-            None => self.cursor.is_in_last_turn_of_start().then_some(Cause::Ending),
+            Some(arrival) => {
+                Some(arrival.first_of(&triggers).map_or(StopCause::Step, StopCause::Trigger))
+            }
+            None => self.cursor.is_in_last_turn_of_start().then_some(StopCause::Ending),
         })
     }
 

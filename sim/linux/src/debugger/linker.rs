@@ -23,7 +23,7 @@ const MAX_PATH_BYTES: usize = 4_096;
 const WORD: u64 = 8;
 
 /// A program header.
-struct Segment {
+struct LoadedHeader {
     kind: u32,
     address: u64,
     bytes: u64,
@@ -42,11 +42,11 @@ fn auxiliary_value(player: &Player, key: u64) -> Option<u64> {
     player.auxiliary_vector().into_iter().find(|[own, _]| *own == key).map(|[_, value]| value)
 }
 
-fn segments_at(player: &Player, address: u64, count: usize) -> Vec<Segment> {
+fn segments_at(player: &Player, address: u64, count: usize) -> Vec<LoadedHeader> {
     let size = size_of::<ProgramHeader64<LittleEndian>>();
     let bytes = player.read_raw(address, count.min(MAX_ENTRIES) * size);
     let headers = pod::slice_from_all_bytes::<ProgramHeader64<LittleEndian>>(&bytes);
-    let segment = |header: &ProgramHeader64<LittleEndian>| Segment {
+    let segment = |header: &ProgramHeader64<LittleEndian>| LoadedHeader {
         kind: header.p_type.get(LittleEndian).0,
         address: header.p_vaddr.get(LittleEndian),
         bytes: header.p_memsz.get(LittleEndian),
@@ -55,19 +55,19 @@ fn segments_at(player: &Player, address: u64, count: usize) -> Vec<Segment> {
     headers.unwrap_or_default().iter().map(segment).collect()
 }
 
-fn program_segments(player: &Player) -> Vec<Segment> {
+fn program_segments(player: &Player) -> Vec<LoadedHeader> {
     let table = auxiliary_value(player, AT_PHDR).zip(auxiliary_value(player, AT_PHNUM));
     table.map(|(address, count)| segments_at(player, address, count as usize)).unwrap_or_default()
 }
 
-fn library_segments(player: &Player, library: &Object) -> Option<Vec<Segment>> {
+fn library_segments(player: &Player, library: &Object) -> Option<Vec<LoadedHeader>> {
     let bytes = player.read_raw(library.bias, size_of::<FileHeader64<LittleEndian>>());
     let (header, _) = pod::from_bytes::<FileHeader64<LittleEndian>>(&bytes).ok()?;
     let address = library.bias.checked_add(header.e_phoff.get(LittleEndian))?;
     Some(segments_at(player, address, header.e_phnum.get(LittleEndian).into()))
 }
 
-fn find(segments: &[Segment], kind: u32) -> Option<&Segment> {
+fn find(segments: &[LoadedHeader], kind: u32) -> Option<&LoadedHeader> {
     segments.iter().find(|segment| segment.kind == kind)
 }
 
@@ -168,7 +168,7 @@ pub(super) fn thread_storage(player: &Player, thread_pointer: u64, entry: u64) -
     let Some(index) =
         objects.iter().position(|object| object.entry == entry).filter(|index| *index > 0)
     else {
-        let Segment { address, bytes, alignment, .. } = *own_storage?;
+        let LoadedHeader { address, bytes, alignment, .. } = *own_storage?;
         let padding = address.wrapping_add(bytes).wrapping_neg() % alignment;
         return thread_pointer.checked_sub(bytes)?.checked_sub(padding);
     };

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    history::{Cause, History, Stop},
+    history::{History, StopCause, ThreadStop},
     moment::{Leg, Moment},
     predecessor::step_back,
     user_triggers::{UserTriggers, WatchedValues},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// An occurrence of a trigger.
-struct Event {
+struct Firing {
     trigger: Trigger,
     moment: Moment,
     /// Whether the stop is one instruction before that moment.
@@ -27,13 +27,13 @@ struct Event {
 
 impl History {
     /// Runs backward up to the latest trigger of any thread.
-    pub(super) fn reverse(&mut self, wanted: &UserTriggers) -> Result<Stop, Halt> {
+    pub(super) fn reverse(&mut self, wanted: &UserTriggers) -> Result<ThreadStop, Halt> {
         self.deferred = None;
         let beginning = Moment::start_of(self.cursor.start().turns.start);
         if self.cursor.moment == beginning && beginning.turn > 0 {
             let last = self.cursor.last_moment_of(beginning.turn - 1);
             self.cursor.seek(&last)?;
-            return Ok(self.stop(Cause::EarlierStart));
+            return Ok(self.stop(StopCause::EarlierStart));
         }
 
         self.rewind_to_arrival()?;
@@ -41,20 +41,20 @@ impl History {
         while limit != beginning {
             let last = limit.turn - usize::from(limit.is_start());
             let first = self.cursor.first_turn_before(last);
-            if let Some(Event { trigger, moment, is_past }) =
+            if let Some(Firing { trigger, moment, is_past }) =
                 self.find_last_event(first, &limit, wanted)?
             {
                 self.cursor.seek(&moment)?;
                 if is_past {
                     step_back(&mut self.cursor, &mut self.trail)?;
                 }
-                return Ok(self.stop(Cause::Trigger(trigger)));
+                return Ok(self.stop(StopCause::Trigger(trigger)));
             }
             limit = Moment::start_of(first);
         }
 
         self.cursor.seek(&beginning)?;
-        Ok(self.stop(Cause::Beginning))
+        Ok(self.stop(StopCause::Beginning))
     }
 
     /// Goes back over a breakpoint of the supervisor at which the thread still is. One of the user's there is not an earlier one.
@@ -80,7 +80,7 @@ impl History {
         first: usize,
         limit: &Moment,
         wanted: &UserTriggers,
-    ) -> Result<Option<Event>, Halt> {
+    ) -> Result<Option<Firing>, Halt> {
         let cursor = &mut self.cursor;
         let mut last = None;
         let mut values: Option<WatchedValues> = None;
@@ -88,7 +88,7 @@ impl History {
             cursor.enter(turn)?;
             if let Some(watch) = values.and_then(|values| values.first_change(cursor.player())) {
                 let trigger = Trigger::Watchpoint(watch);
-                last = Some(Event { trigger, moment: Moment::end_of(turn - 1), is_past: false });
+                last = Some(Firing { trigger, moment: Moment::end_of(turn - 1), is_past: false });
             }
 
             let start = Moment::start_of(turn);
@@ -96,7 +96,7 @@ impl History {
                 break;
             }
             if let Some(trigger) = cursor.breakpoint_at_start(wanted) {
-                last = Some(Event { trigger, moment: start.clone(), is_past: false });
+                last = Some(Firing { trigger, moment: start.clone(), is_past: false });
             }
 
             let triggers = wanted.triggers(cursor.player());
@@ -110,7 +110,7 @@ impl History {
                     let is_past = matches!(trigger, Trigger::Watchpoint(_));
                     if is_past || !is_limit {
                         let moment = start.then(Leg::Hits(trigger, *count));
-                        last = Some(Event { trigger, moment, is_past });
+                        last = Some(Firing { trigger, moment, is_past });
                     }
                 }
             })?;
@@ -120,7 +120,11 @@ impl History {
     }
 
     /// Goes back to the moment before a thread's latest instruction.
-    pub(super) fn step_back(&mut self, wanted: &UserTriggers, thread: Id) -> Result<Stop, Halt> {
+    pub(super) fn step_back(
+        &mut self,
+        wanted: &UserTriggers,
+        thread: Id,
+    ) -> Result<ThreadStop, Halt> {
         self.deferred = None;
         let cursor = &mut self.cursor;
         let origin = cursor.moment.clone();
@@ -133,7 +137,7 @@ impl History {
                 let Some(turn) = earlier.rfind(|turn| cursor.turn_at(*turn).thread == thread)
                 else {
                     cursor.seek(&origin)?;
-                    return Ok(Stop { thread, cause: Cause::Beginning });
+                    return Ok(ThreadStop { thread, cause: StopCause::Beginning });
                 };
                 cursor.seek(&Moment::end_of(turn))?;
             }
@@ -150,6 +154,8 @@ impl History {
         let mut watches = wanted.watches().iter().copied();
         let read = watches.find(|watch| watch.includes_reads && player.is_about_to_access(*watch));
         let watch = read.or_else(|| values.first_change(player));
-        Ok(self.stop(watch.map_or(Cause::Step, |watch| Cause::Trigger(Trigger::Watchpoint(watch)))))
+        Ok(self.stop(
+            watch.map_or(StopCause::Step, |watch| StopCause::Trigger(Trigger::Watchpoint(watch))),
+        ))
     }
 }

@@ -13,8 +13,8 @@ use gdbstub::{
 };
 
 use super::{
-    connection::{Connection, MAX_PACKET_BYTES},
-    history::{Cause, Stop},
+    connection::{GdbConnection, MAX_PACKET_BYTES},
+    history::{StopCause, ThreadStop},
     linker::thread_storage,
     moment::Moment,
     target::{Debuggee, Movement, tid_of},
@@ -77,7 +77,7 @@ fn signal_of(number: i32) -> Signal {
 }
 
 /// Serves a debugger until it leaves.
-pub(super) fn serve(debuggee: &mut Debuggee<'_>, connection: Connection) -> Result<(), String> {
+pub(super) fn serve(debuggee: &mut Debuggee<'_>, connection: GdbConnection) -> Result<(), String> {
     let interrupts = connection.clone();
     debuggee.history.cursor.interrupt = Rc::new(move || interrupts.is_interrupted());
     let mut server = Server { debuggee, connection, unreported: Vec::new(), has_diverged: false };
@@ -96,9 +96,9 @@ pub(super) fn serve(debuggee: &mut Debuggee<'_>, connection: Connection) -> Resu
 
 struct Server<'a, 'b> {
     debuggee: &'a mut Debuggee<'b>,
-    connection: Connection,
+    connection: GdbConnection,
     /// The further watchpoints whose bytes have changed at the latest stop, with its movement. A stop can name only one.
-    unreported: Vec<(Movement, Stop)>,
+    unreported: Vec<(Movement, ThreadStop)>,
     /// Whether a movement has left the recorded run. The user can go on before that point, but the session ends with an error.
     has_diverged: bool,
 }
@@ -179,7 +179,7 @@ impl Server<'_, '_> {
         let movement = *movement;
         self.unreported.retain(|(own, stop)| {
             *own == movement
-                && matches!(stop.cause, Cause::Trigger(trigger) if wanted.contains(trigger))
+                && matches!(stop.cause, StopCause::Trigger(trigger) if wanted.contains(trigger))
         });
         if let Some((_, stop)) = self.unreported.pop() {
             return self.reason_of(stop);
@@ -205,14 +205,14 @@ impl Server<'_, '_> {
             Err(halt) => return self.recover(halt, origin),
         };
 
-        if let Cause::Trigger(Trigger::Watchpoint(reported)) = stop.cause
+        if let StopCause::Trigger(Trigger::Watchpoint(reported)) = stop.cause
             && !movement.is_step()
         {
             // gdb ignores a further part of the same watchpoint, unless that stops at reads too.
             let changes = values.changes(history.cursor.player());
             for watch in changes.filter(|watch| *watch != reported && !watch.includes_reads) {
-                let cause = Cause::Trigger(Trigger::Watchpoint(watch));
-                self.unreported.push((movement, Stop { cause, ..stop }));
+                let cause = StopCause::Trigger(Trigger::Watchpoint(watch));
+                self.unreported.push((movement, ThreadStop { cause, ..stop }));
             }
         }
         self.reason_of(stop)
@@ -259,7 +259,10 @@ impl Server<'_, '_> {
         Ok(StopReason::SignalWithThread { tid: tid_of(*selected), signal })
     }
 
-    fn reason_of(&mut self, Stop { thread, cause }: Stop) -> Result<StopReason, Failure> {
+    fn reason_of(
+        &mut self,
+        ThreadStop { thread, cause }: ThreadStop,
+    ) -> Result<StopReason, Failure> {
         let cursor = &self.debuggee.history.cursor;
         let thread = cursor.instruction_of(thread).map_or(cursor.turn().thread, |_| thread);
         self.debuggee.selected = thread;
@@ -268,15 +271,15 @@ impl Server<'_, '_> {
         let with_signal = |signal| StopReason::SignalWithThread { tid, signal };
         let at_limit = |pos| StopReason::ReplayLog { tid: Some(tid), pos };
         Ok(match cause {
-            Cause::Step => with_signal(Signal::SIGTRAP),
-            Cause::Trigger(Trigger::Watchpoint(watch)) => {
+            StopCause::Step => with_signal(Signal::SIGTRAP),
+            StopCause::Trigger(Trigger::Watchpoint(watch)) => {
                 let kind =
                     if watch.includes_reads { WatchKind::ReadWrite } else { WatchKind::Write };
                 StopReason::Watch { tid, kind, addr: watch.address }
             }
-            Cause::Trigger(Trigger::Breakpoint(_)) => StopReason::SwBreak(tid),
-            Cause::Trigger(Trigger::Probe(_)) => StopReason::HwBreak(tid),
-            Cause::Ending => {
+            StopCause::Trigger(Trigger::Breakpoint(_)) => StopReason::SwBreak(tid),
+            StopCause::Trigger(Trigger::Probe(_)) => StopReason::HwBreak(tid),
+            StopCause::Ending => {
                 self.connection.print(&self.debuggee.monitor().ending())?;
                 match cursor.start().program().ending {
                     Some((Ending::Exit(Exit::Signal { number, .. }), _)) => {
@@ -287,8 +290,8 @@ impl Server<'_, '_> {
                     None => with_signal(Signal::SIGKILL),
                 }
             }
-            Cause::End => at_limit(ReplayLogPosition::End),
-            Cause::Beginning => {
+            StopCause::End => at_limit(ReplayLogPosition::End),
+            StopCause::Beginning => {
                 if cursor.moment == Moment::start_of(cursor.start().turns.start)
                     && cursor.moment.turn > 0
                 {
@@ -299,7 +302,7 @@ impl Server<'_, '_> {
                 }
                 at_limit(ReplayLogPosition::Begin)
             }
-            Cause::EarlierStart => StopReason::Library(tid),
+            StopCause::EarlierStart => StopReason::Library(tid),
         })
     }
 }

@@ -27,7 +27,7 @@ use sim_image::text::shell_word;
 
 use super::{
     choice::{Choice, Node, Occasion, choose},
-    connection::Connection,
+    connection::GdbConnection,
     history::History,
     linker::{awaited_entry_point, executable},
     monitor::time_text,
@@ -204,7 +204,7 @@ fn serve_port(debuggee: &mut Debuggee<'_>, port: u16) -> Result<(), String> {
     let (socket, _) = listener.accept().map_err(failure)?;
     drop(listener);
     socket.set_nodelay(true).map_err(failure)?;
-    serve(debuggee, Connection::new(socket.into()))
+    serve(debuggee, GdbConnection::new(socket.into()))
 }
 
 fn serve_gdb(debuggee: &mut Debuggee<'_>) -> Result<(), String> {
@@ -241,11 +241,11 @@ fn gdb_command(executable: &Path, socket: &Path) -> Command {
 }
 
 /// Waits for gdb's connection, unless it ends first.
-fn accept(listener: &UnixListener, gdb: &mut Child) -> io::Result<Option<Connection>> {
+fn accept(listener: &UnixListener, gdb: &mut Child) -> io::Result<Option<GdbConnection>> {
     listener.set_nonblocking(true)?;
     while gdb.try_wait()?.is_none() {
         match listener.accept() {
-            Ok((socket, _)) => return Ok(Some(Connection::new(socket.into()))),
+            Ok((socket, _)) => return Ok(Some(GdbConnection::new(socket.into()))),
             Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(POLL_INTERVAL),
             Err(error) => return Err(error),
         }

@@ -14,12 +14,12 @@ const MAX_BREAKPOINTS: usize = 1 << 20;
 
 /// The code under a breakpoint at its first insertion.
 #[derive(Clone)]
-struct Code {
+struct OriginalCode {
     bytes: Vec<u8>,
     mapping: Option<String>,
 }
 
-impl Code {
+impl OriginalCode {
     /// Returns the trigger that is safe at its address now, unless something else is mapped there.
     fn trigger(&self, address: u64, player: &Player) -> Option<Trigger> {
         // Either reading may have the supervisor's breakpoints.
@@ -40,7 +40,7 @@ impl Code {
 pub(super) struct UserTriggers {
     breakpoints: BTreeSet<u64>,
     /// gdb removes its breakpoints at each stop, and may insert them again at a moment that lacks their code.
-    code: BTreeMap<u64, Code>,
+    code: BTreeMap<u64, OriginalCode>,
     /// Two of the user's watchpoints may have a part in common.
     watches: Vec<Watch>,
     /// The hardware breakpoints, which also hold in code that the program rewrites.
@@ -73,7 +73,8 @@ impl UserTriggers {
             if bytes.is_empty() || self.code.len() == MAX_BREAKPOINTS {
                 return false;
             }
-            self.code.insert(address, Code { bytes, mapping: player.mapping_name(address) });
+            self.code
+                .insert(address, OriginalCode { bytes, mapping: player.mapping_name(address) });
         }
         self.breakpoints.insert(address);
         true

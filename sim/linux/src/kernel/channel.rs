@@ -5,7 +5,7 @@ use std::{cell::RefCell, collections::VecDeque, rc::Rc};
 use libc::PIPE_BUF;
 use nix::errno::Errno;
 
-use super::readiness::Readiness;
+use super::readiness::FileReadiness;
 use crate::abi::EpollFlags;
 
 /// The default capacity, and the largest that a user may set.
@@ -187,14 +187,14 @@ impl Channel {
         Ok(count)
     }
 
-    pub(crate) fn reader_readiness(&self) -> Readiness {
-        Readiness::new(self.reader_edges)
+    pub(crate) fn reader_readiness(&self) -> FileReadiness {
+        FileReadiness::new(self.reader_edges)
             .with(EpollFlags::EPOLLIN, !self.pages.is_empty())
             .with(EpollFlags::EPOLLHUP, !self.has_writer)
     }
 
-    pub(crate) fn writer_readiness(&self) -> Readiness {
-        Readiness::new(self.writer_edges)
+    pub(crate) fn writer_readiness(&self) -> FileReadiness {
+        FileReadiness::new(self.writer_edges)
             .with(EpollFlags::EPOLLOUT, self.free_pages() > 0)
             .with(EpollFlags::EPOLLERR, !self.has_reader)
     }

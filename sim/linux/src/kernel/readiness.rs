@@ -7,12 +7,12 @@ pub(crate) const ALWAYS_REPORTED: EpollFlags = EpollFlags::EPOLLERR.union(EpollF
 
 /// The events of a file, with a count that grows whenever an edge-triggered epoll must report them again.
 #[derive(Clone, Copy)]
-pub(crate) struct Readiness {
+pub(crate) struct FileReadiness {
     pub(crate) events: EpollFlags,
     pub(crate) edges: u64,
 }
 
-impl Readiness {
+impl FileReadiness {
     pub(crate) const NONE: Self = Self::new(0);
     /// That of a file on which no read or write waits.
     pub(crate) const ALWAYS: Self =

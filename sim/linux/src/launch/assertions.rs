@@ -22,7 +22,7 @@ const MAX_ASSERTIONS: usize = 4_096;
 
 /// A line of the SDK's file. Other keys are guidance for a search, or the user's own events.
 #[derive(Deserialize)]
-struct Message {
+struct SdkLine {
     antithesis_assert: Option<Assertion>,
     antithesis_setup: Option<Value>,
     antithesis_error: Option<Value>,
@@ -85,7 +85,7 @@ impl Catalog {
 
         let parsed =
             serde_json::from_slice(line).or_else(|_| serde_json::from_str(&repaired(line)));
-        let message: Message = parsed.map_err(|error| {
+        let message: SdkLine = parsed.map_err(|error| {
             if error.is_eof() {
                 return cut_off(line, node);
             }

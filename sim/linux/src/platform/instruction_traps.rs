@@ -58,7 +58,7 @@ impl Traps {
 
 /// The code of an address space.
 #[derive(Clone, Copy, PartialEq)]
-enum Code {
+enum AddressSpaceCode {
     /// Some may be generated, changed or beyond the analysis.
     Unpatchable,
     Unpatched {
@@ -70,7 +70,7 @@ enum Code {
     },
 }
 
-impl Code {
+impl AddressSpaceCode {
     const NEW: Self = Self::Unpatched { turns_left: QUIET_TURNS };
 
     /// Returns the code that a call makes executable, if any.
@@ -91,7 +91,7 @@ impl Code {
 
 /// Returns whether a call makes memory executable.
 pub(super) fn adds_code(number: u64, arguments: &[u64]) -> bool {
-    Code::added_by(number, arguments).is_some()
+    AddressSpaceCode::added_by(number, arguments).is_some()
 }
 
 fn counter_patches(path: &str, mapping: &CodeMapping) -> Option<Vec<Patch>> {
@@ -121,15 +121,15 @@ fn patch_all(
     patches.iter().all(|patch| thread.read_value(patch.address) == Ok(patch.to))
 }
 
-fn patch_process(thread: RealThread) -> Code {
-    let Some(mappings) = fixed_code(thread) else { return Code::Unpatchable };
+fn patch_process(thread: RealThread) -> AddressSpaceCode {
+    let Some(mappings) = fixed_code(thread) else { return AddressSpaceCode::Unpatchable };
     let cpuid = lacks_trap() || !patch_all(thread, &mappings, cpuid_patches);
     let counter = !patch_all(thread, &mappings, counter_patches);
 
     // More code cannot complete the patches, so a further attempt would be wasted.
     match (Traps { cpuid, counter }) {
-        Traps::ALL => Code::Unpatchable,
-        needed => Code::Patched { needed },
+        Traps::ALL => AddressSpaceCode::Unpatchable,
+        needed => AddressSpaceCode::Patched { needed },
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) struct InstructionTraps {
     may_lift: bool,
     /// On a host without the trap of CPUID, that counts as set.
     set: Traps,
-    code: Rc<Cell<Code>>,
+    code: Rc<Cell<AddressSpaceCode>>,
 }
 
 /// Their state, from which that of a forked process starts.
@@ -148,7 +148,7 @@ pub(super) struct InstructionTraps {
 pub(super) struct SavedTraps {
     may_lift: bool,
     set: Traps,
-    code: Code,
+    code: AddressSpaceCode,
 }
 
 impl SavedTraps {
@@ -161,7 +161,7 @@ impl SavedTraps {
 impl InstructionTraps {
     /// Returns those of a process which has yet to execute a program.
     pub(super) fn new(may_lift: bool) -> Self {
-        Self { may_lift, set: Traps::ALL, code: Rc::new(Cell::new(Code::Unpatchable)) }
+        Self { may_lift, set: Traps::ALL, code: Rc::new(Cell::new(AddressSpaceCode::Unpatchable)) }
     }
 
     pub(super) fn save(&self) -> SavedTraps {
@@ -178,13 +178,17 @@ impl InstructionTraps {
     /// Notes that the thread has a new program, for which the trap of CPUID has been set. That of the counter is as before.
     pub(super) fn note_execution(&mut self) {
         self.set.cpuid = true;
-        self.code = Rc::new(Cell::new(if self.may_lift { Code::NEW } else { Code::Unpatchable }));
+        self.code = Rc::new(Cell::new(if self.may_lift {
+            AddressSpaceCode::NEW
+        } else {
+            AddressSpaceCode::Unpatchable
+        }));
     }
 
     /// Notes a call that the real kernel makes before any thread of the process runs again.
     pub(super) fn note_call(&self, number: u64, arguments: &[u64]) {
-        if self.code.get() != Code::Unpatchable
-            && let Some(code) = Code::added_by(number, arguments)
+        if self.code.get() != AddressSpaceCode::Unpatchable
+            && let Some(code) = AddressSpaceCode::added_by(number, arguments)
         {
             self.code.set(code);
         }
@@ -192,18 +196,18 @@ impl InstructionTraps {
 
     /// Sets or lifts them for a turn of the thread. Returns whether that has overwritten the thread's registers.
     pub(super) fn adjust(&mut self, thread: RealThread, base: &Registers) -> bool {
-        if let Code::Unpatched { turns_left } = self.code.get() {
+        if let AddressSpaceCode::Unpatched { turns_left } = self.code.get() {
             let is_worthwhile = TOTAL_TURNS.fetch_add(1, Relaxed) >= MIN_TOTAL_TURNS;
             self.code.set(if turns_left == 0 && is_worthwhile {
                 patch_process(thread)
             } else {
-                Code::Unpatched { turns_left: turns_left.saturating_sub(1) }
+                AddressSpaceCode::Unpatched { turns_left: turns_left.saturating_sub(1) }
             });
         }
 
         let needed = match self.code.get() {
-            Code::Patched { needed } => needed,
-            Code::Unpatchable | Code::Unpatched { .. } => Traps::ALL,
+            AddressSpaceCode::Patched { needed } => needed,
+            AddressSpaceCode::Unpatchable | AddressSpaceCode::Unpatched { .. } => Traps::ALL,
         };
         if needed == self.set {
             return false;

@@ -6,7 +6,7 @@ use super::ptrace::RealThread;
 
 /// The memory that a process has touched, in bytes. The pages of the host's files are left out, because the host can drop them.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Usage {
+pub(super) struct TouchedMemory {
     /// Its anonymous pages and its page tables.
     pub(super) private: u64,
     /// The pages of shared memory that it has mapped.
@@ -22,7 +22,7 @@ fn sum_of(text: &str, fields: &[&str]) -> Option<u64> {
     fields.iter().map(bytes_of).sum()
 }
 
-impl Usage {
+impl TouchedMemory {
     /// Counts a page for each process that has it. That takes constant time.
     pub(super) fn upper_bound(process: RealThread) -> Self {
         let status = process.proc_file("status").unwrap_or_default();

@@ -23,7 +23,7 @@ use nix::{
 };
 
 use super::{
-    memory_usage::{Usage, available_bytes},
+    memory_usage::{TouchedMemory, available_bytes},
     processes::Processes,
     ptrace::{RealThread, lost_control},
     shared_memory::{MemoryGauge, SharedMemory},
@@ -48,7 +48,7 @@ pub(crate) struct MemoryLimit {
 
 /// All that holds a node's memory.
 #[derive(Default)]
-struct Holders {
+struct MemoryHolders {
     /// The leaders of the processes that have an address space of their own, and of those that borrow one.
     owners: Vec<RealThread>,
     borrowers: Vec<RealThread>,
@@ -57,9 +57,9 @@ struct Holders {
     segments: Vec<MemoryGauge>,
 }
 
-impl Holders {
-    fn total_bytes(&self, measure: fn(RealThread) -> Usage) -> u64 {
-        let usages: Vec<Usage> = self.owners.iter().copied().map(measure).collect();
+impl MemoryHolders {
+    fn total_bytes(&self, measure: fn(RealThread) -> TouchedMemory) -> u64 {
+        let usages: Vec<TouchedMemory> = self.owners.iter().copied().map(measure).collect();
         let private: u64 = usages.iter().map(|usage| usage.private).sum();
         let mapped: u64 = usages.iter().map(|usage| usage.shared).sum();
         let held: u64 = self.files.iter().chain(&self.segments).map(MemoryGauge::bytes).sum();
@@ -71,7 +71,7 @@ impl Holders {
     /// Returns the command line of the process that has the most memory.
     fn largest_process(&self) -> String {
         let bytes_of = |process: &&RealThread| {
-            let usage = Usage::upper_bound(**process);
+            let usage = TouchedMemory::upper_bound(**process);
             usage.private + usage.shared
         };
         let largest = self.owners.iter().max_by_key(bytes_of);
@@ -97,7 +97,7 @@ impl Holders {
 /// The state that the supervisor shares with the sampling thread.
 struct Sampler {
     limit: MemoryLimit,
-    holders: Mutex<Holders>,
+    holders: Mutex<MemoryHolders>,
     /// The error without its subject, once the processes have been killed.
     excess: OnceLock<String>,
 }
@@ -107,7 +107,7 @@ fn interval_for(spare_bytes: u64) -> Duration {
 }
 
 impl Sampler {
-    fn holders(&self) -> MutexGuard<'_, Holders> {
+    fn holders(&self) -> MutexGuard<'_, MemoryHolders> {
         self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -115,9 +115,9 @@ impl Sampler {
     fn sample(&self) -> Option<Duration> {
         let MemoryLimit { bytes: max_bytes, remedy, .. } = &self.limit;
         let holders = self.holders();
-        let mut used = holders.total_bytes(Usage::upper_bound);
+        let mut used = holders.total_bytes(TouchedMemory::upper_bound);
         if used > *max_bytes && holders.owners.len() > 1 {
-            used = holders.total_bytes(Usage::proportional);
+            used = holders.total_bytes(TouchedMemory::proportional);
         }
 
         let available = available_bytes().filter(|_| used > HOST_RESERVE_BYTES).unwrap_or(u64::MAX);
@@ -192,7 +192,7 @@ impl MemoryWatch {
 
     /// Withdraws all processes from the sampler, before their ids become free.
     pub(super) fn clear(&self) {
-        *self.sampler.holders() = Holders::default();
+        *self.sampler.holders() = MemoryHolders::default();
     }
 
     fn update(&mut self, real: &Processes) {

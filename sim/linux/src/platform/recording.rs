@@ -46,7 +46,7 @@ pub(crate) struct ThreadLabel {
 }
 
 /// The kernel's view of the turn that begins.
-pub(crate) struct Context<'a> {
+pub(crate) struct TurnContext<'a> {
     pub(crate) time: Duration,
     pub(crate) process: Id,
     pub(crate) executable: &'a str,
@@ -107,7 +107,7 @@ impl RecordedTurn {
     }
 }
 
-pub(super) enum Entry {
+pub(super) enum RecordedEntry {
     /// It repeats a request, and returns whether the answer is the same.
     Request(Box<dyn Fn(&mut Processes) -> bool + Send>),
     /// The turn with this index.
@@ -126,7 +126,7 @@ pub(crate) struct RecordedStall {
 /// The contents of a recording.
 #[derive(Default)]
 pub(crate) struct Record {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<RecordedEntry>,
     pub(crate) turns: Vec<RecordedTurn>,
     pub(crate) programs: Vec<RecordedProgram>,
     pub(crate) stall: Option<RecordedStall>,
@@ -153,7 +153,7 @@ impl Record {
         self.turns.last_mut().filter(is_unfinished)
     }
 
-    fn add(&mut self, entry: Entry, bytes: usize) {
+    fn add(&mut self, entry: RecordedEntry, bytes: usize) {
         self.entries.push(entry);
         self.bytes += bytes;
         if self.bytes > MAX_BYTES {
@@ -170,7 +170,7 @@ impl Record {
             self.truncation = Some("a thread has looped for long without a system call");
         }
         if self.truncation.is_none() {
-            self.add(Entry::Request(Box::new(repeat)), REQUEST_BYTES + bytes);
+            self.add(RecordedEntry::Request(Box::new(repeat)), REQUEST_BYTES + bytes);
         }
     }
 }
@@ -213,7 +213,10 @@ impl Recording {
 
 /// The kernel's facts.
 impl Recording {
-    pub(crate) fn set_context(&self, Context { time, process, executable, threads }: Context<'_>) {
+    pub(crate) fn set_context(
+        &self,
+        TurnContext { time, process, executable, threads }: TurnContext<'_>,
+    ) {
         let record = &mut *self.record();
         if record.truncation.is_some() {
             return;
@@ -357,7 +360,7 @@ impl Recording {
             };
 
             program.turns.push(record.turns.len());
-            record.add(Entry::Turn(record.turns.len()), size_of_val(&turn));
+            record.add(RecordedEntry::Turn(record.turns.len()), size_of_val(&turn));
             record.turns.push(turn);
         }
 

@@ -1,7 +1,7 @@
 //! The start and the end of the stall of a [late thread](crate::races::stalls::delays).
 
 use super::{
-    stalls::delays::{Delays, Hold, Moment},
+    stalls::delays::{Delays, Hold, MomentKind},
     state::{Races, StallMode},
 };
 use crate::{
@@ -26,7 +26,7 @@ impl Races {
     }
 
     /// Returns the length of the stall that the delay gives the current thread at this moment, if any.
-    pub(super) fn pass_moment(&mut self, kernel: &Kernel, moment: Moment) -> Option<u64> {
+    pub(super) fn pass_moment(&mut self, kernel: &Kernel, moment: MomentKind) -> Option<u64> {
         if kernel.threads.calls() < self.delayed_from {
             return None;
         }

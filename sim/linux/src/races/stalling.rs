@@ -7,7 +7,7 @@ use zerocopy::IntoBytes as _;
 
 use super::{
     stalls::{
-        delays::{Delays, Moment},
+        delays::{Delays, MomentKind},
         listed::ThreadCount,
     },
     state::{Races, StallMode},
@@ -30,7 +30,7 @@ pub(super) fn thread_count(threads: &Threads) -> ThreadCount {
 impl Races {
     /// Begins a drawn or a listed stall.
     pub(crate) fn stall(&mut self, kernel: &mut Kernel, stacks: &Stacks, mut stall: Stall) {
-        if let Some(length_us) = self.pass_moment(kernel, Moment::Instruction) {
+        if let Some(length_us) = self.pass_moment(kernel, MomentKind::Instruction) {
             return self.delay_thread(kernel, stacks, Stall { length_us, ..stall });
         }
         if let Some(delays) = &mut self.delays {

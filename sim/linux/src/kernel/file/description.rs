@@ -13,7 +13,7 @@ use crate::{
     abi::{EpollFlags, InotifyMask, OFlag, SignalSet, allows_writes, errno_of},
     kernel::{
         fs::{claims::Claim, dentries::Dentry, location::OwnFile, status::Status},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -233,12 +233,12 @@ impl Description {
         self.short_writes.update(|count| count + 1);
     }
 
-    pub(crate) fn readiness(&self, pending: SignalSet) -> Readiness {
+    pub(crate) fn readiness(&self, pending: SignalSet) -> FileReadiness {
         // An epoll that contains itself is already borrowed.
-        let Ok(file) = self.file.try_borrow_mut() else { return Readiness::NONE };
-        let Readiness { events, edges } = file.readiness(pending);
+        let Ok(file) = self.file.try_borrow_mut() else { return FileReadiness::NONE };
+        let FileReadiness { events, edges } = file.readiness(pending);
 
-        Readiness { events, edges: edges + self.short_writes.get() }
+        FileReadiness { events, edges: edges + self.short_writes.get() }
             .with(EpollFlags::EPOLLRDNORM, events.contains(EpollFlags::EPOLLIN))
             .with(EpollFlags::EPOLLWRNORM, events.contains(EpollFlags::EPOLLOUT))
     }

@@ -6,7 +6,7 @@ use nix::errno::Errno;
 use super::interface::{Context, File};
 use crate::{
     abi::SignalSet,
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -24,8 +24,8 @@ impl File for Device {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, number: u64) -> Result<Status, Errno> {

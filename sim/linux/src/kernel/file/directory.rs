@@ -10,17 +10,17 @@ use crate::{
             location::{Location, OwnFile},
             status::{Entry, Status},
         },
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
-enum Origin {
+enum DirectorySource {
     Own(OwnFile),
     ReadOnly { path: String, status: Status },
 }
 
 pub(crate) struct Directory {
-    origin: Origin,
+    origin: DirectorySource,
     /// Its entries at the last read from its start.
     entries: Vec<Entry>,
 }
@@ -28,8 +28,10 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn open(location: Location, status: Status) -> Result<Self, Errno> {
         let origin = match location {
-            Location::Own(own) => Origin::Own(own.open()?),
-            Location::Host(path) | Location::System(path) => Origin::ReadOnly { path, status },
+            Location::Own(own) => DirectorySource::Own(own.open()?),
+            Location::Host(path) | Location::System(path) => {
+                DirectorySource::ReadOnly { path, status }
+            }
         };
         Ok(Self { origin, entries: Vec::new() })
     }
@@ -60,14 +62,14 @@ impl File for Directory {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, _: u64) -> Result<Status, Errno> {
         match &self.origin {
-            Origin::Own(file) => Status::of(file),
-            Origin::ReadOnly { status, .. } => Ok(*status),
+            DirectorySource::Own(file) => Status::of(file),
+            DirectorySource::ReadOnly { status, .. } => Ok(*status),
         }
     }
 
@@ -76,10 +78,10 @@ impl File for Directory {
     }
 
     fn own_file(&self) -> Option<&OwnFile> {
-        if let Origin::Own(file) = &self.origin { Some(file) } else { None }
+        if let DirectorySource::Own(file) = &self.origin { Some(file) } else { None }
     }
 
     fn read_only_path(&self) -> Option<&str> {
-        if let Origin::ReadOnly { path, .. } = &self.origin { Some(path) } else { None }
+        if let DirectorySource::ReadOnly { path, .. } = &self.origin { Some(path) } else { None }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     abi::{EpollEvent, EpollFlags, Fd, SignalSet},
     kernel::{
         fs::status::Status,
-        readiness::{ALWAYS_REPORTED, Readiness},
+        readiness::{ALWAYS_REPORTED, FileReadiness},
     },
 };
 
@@ -29,17 +29,17 @@ struct Interest {
     events: Option<EpollFlags>,
     data: u64,
     /// The readiness at its last report, with which an edge-triggered wait compares.
-    reported: Readiness,
+    reported: FileReadiness,
 }
 
 impl Interest {
     /// Returns the readiness of the description. One that has been closed has no events.
-    fn readiness(&self, pending: SignalSet) -> Readiness {
-        self.description.upgrade().map_or(Readiness::NONE, |member| member.readiness(pending))
+    fn readiness(&self, pending: SignalSet) -> FileReadiness {
+        self.description.upgrade().map_or(FileReadiness::NONE, |member| member.readiness(pending))
     }
 
     /// Returns the events that a wait reports, if there are any.
-    fn events_in(&self, readiness: Readiness) -> Option<EpollFlags> {
+    fn events_in(&self, readiness: FileReadiness) -> Option<EpollFlags> {
         let wanted = self.events?;
         let events = readiness.events & (wanted | ALWAYS_REPORTED);
 
@@ -125,7 +125,7 @@ impl Epoll {
             description: Rc::downgrade(member),
             events: Some(EpollFlags::from_bits_retain(event.events)),
             data: event.data,
-            reported: Readiness::NONE,
+            reported: FileReadiness::NONE,
         };
         self.interests.insert((fd, member.number()), interest);
     }
@@ -199,8 +199,8 @@ impl File for Epoll {
     }
 
     /// It is readable if a wait on it would report something.
-    fn readiness(&self, pending: SignalSet) -> Readiness {
-        let mut all = Readiness::NONE;
+    fn readiness(&self, pending: SignalSet) -> FileReadiness {
+        let mut all = FileReadiness::NONE;
         for interest in self.interests.values() {
             let readiness = interest.readiness(pending);
             all.edges += readiness.edges;

@@ -6,7 +6,7 @@ use zerocopy::{FromBytes as _, IntoBytes as _};
 use super::interface::{Context, File};
 use crate::{
     abi::{EpollFlags, SignalSet},
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
 };
 
 const MAX_COUNT: u64 = u64::MAX - 1;
@@ -36,8 +36,8 @@ impl File for EventFd {
         Some("[eventfd]")
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::new(self.writes)
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::new(self.writes)
             .with(EpollFlags::EPOLLIN, self.count > 0)
             .with(EpollFlags::EPOLLOUT, self.count < MAX_COUNT)
     }

@@ -17,7 +17,7 @@ use crate::{
             location::{FileKey, OwnFile},
             status::Status,
         },
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -123,15 +123,15 @@ impl File for Fifo {
         Status::of(&self.file)
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         // A reader gets no hang-up before its first writer.
         let channel = self.shared.channel.borrow();
-        let Readiness { mut events, edges } = channel.reader_readiness();
+        let FileReadiness { mut events, edges } = channel.reader_readiness();
         if !self.has_met_peer() {
             events -= EpollFlags::EPOLLHUP;
         }
 
-        Readiness::new(edges + self.peers().departed())
+        FileReadiness::new(edges + self.peers().departed())
             .with(events, self.reads)
             .with(channel.writer_readiness().events, self.writes)
     }

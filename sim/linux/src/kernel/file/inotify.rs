@@ -7,7 +7,7 @@ use crate::{
     abi::SignalSet,
     kernel::{
         fs::{status::Status, watches::Instance},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -24,7 +24,7 @@ impl File for Instance {
         Some("inotify")
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         self.queue().readiness()
     }
 

@@ -14,7 +14,7 @@ use crate::{
         memory::page_cache::PageCache,
         net::stack::NetworkStack,
         pending::PendingSignals,
-        readiness::Readiness,
+        readiness::FileReadiness,
         recorder::Recorder,
     },
 };
@@ -61,7 +61,7 @@ pub(crate) trait File: Any {
 
     /// Returns its events at this moment, for a thread with these pending signals. They are computed on demand, so
     /// nothing needs to post them.
-    fn readiness(&self, pending: SignalSet) -> Readiness;
+    fn readiness(&self, pending: SignalSet) -> FileReadiness;
 
     /// Returns up to `limit` bytes. Only a seekable file uses the offset.
     fn read(

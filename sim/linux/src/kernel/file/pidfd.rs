@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use super::interface::{Context, File};
 use crate::{
     abi::{EpollFlags, Id, SignalSet},
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
 };
 
 pub(crate) struct PidFd {
@@ -40,8 +40,8 @@ impl File for PidFd {
         Some("[pidfd]")
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::NONE.with(EpollFlags::EPOLLIN, self.has_ended.get())
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::NONE.with(EpollFlags::EPOLLIN, self.has_ended.get())
     }
 
     fn read(&mut self, _: &mut Context<'_>, _: u64, _: usize) -> Result<Vec<u8>, Errno> {

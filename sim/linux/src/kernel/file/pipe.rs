@@ -9,7 +9,7 @@ use crate::{
     kernel::{
         channel::{Channel, PIPE_BYTES, SharedChannel},
         fs::status::Status,
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -49,7 +49,7 @@ impl File for Pipe {
         Ok(Status::made_up(number, S_IFIFO | 0o600, 0))
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         match self.direction {
             Direction::Input => self.channel.borrow().reader_readiness(),
             Direction::Output => self.channel.borrow().writer_readiness(),

@@ -9,7 +9,7 @@ use crate::{
     abi::{SignalSet, errno_of},
     kernel::{
         fs::{location::OwnFile, status::Status},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
     platform::{HostFiles, HostHandle, MappingSource},
 };
@@ -19,8 +19,8 @@ impl File for OwnFile {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, _: u64) -> Result<Status, Errno> {
@@ -83,8 +83,8 @@ impl File for HostFile {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, _: u64) -> Result<Status, Errno> {
@@ -108,8 +108,8 @@ impl File for TextFile {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, number: u64) -> Result<Status, Errno> {

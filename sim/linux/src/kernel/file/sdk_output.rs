@@ -9,7 +9,7 @@ use super::interface::{Context, File};
 use crate::{
     abi::{OFlag, SignalSet, allows_writes},
     kernel::{
-        fs::status::Status, readiness::Readiness, recorder::Recorder, sdk_messages::Unwritten,
+        fs::status::Status, readiness::FileReadiness, recorder::Recorder, sdk_messages::Unwritten,
     },
     supervision::SDK_FILE,
 };
@@ -29,8 +29,8 @@ impl File for SdkOutput {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, number: u64) -> Result<Status, Errno> {

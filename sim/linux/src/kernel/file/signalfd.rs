@@ -6,7 +6,7 @@ use zerocopy::IntoBytes as _;
 use super::interface::{Context, File};
 use crate::{
     abi::{EpollFlags, SignalSet, SignalfdInfo},
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
 };
 
 pub(crate) struct SignalFd {
@@ -38,8 +38,8 @@ impl File for SignalFd {
         Some("[signalfd]")
     }
 
-    fn readiness(&self, pending: SignalSet) -> Readiness {
-        Readiness::new(self.taken).with(EpollFlags::EPOLLIN, pending.intersects(self.set))
+    fn readiness(&self, pending: SignalSet) -> FileReadiness {
+        FileReadiness::new(self.taken).with(EpollFlags::EPOLLIN, pending.intersects(self.set))
     }
 
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {

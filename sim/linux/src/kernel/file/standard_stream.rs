@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use super::interface::{Context, File, MAX_CHUNK_BYTES};
 use crate::{
     abi::{EpollFlags, SignalSet},
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
     supervision::{Capture, Event, Input},
 };
 
@@ -35,14 +35,14 @@ impl File for StandardStream {
         Ok(Status::made_up(number, S_IFIFO | 0o600, 0))
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         let events = match self {
             Self::Input(_) => EpollFlags::EPOLLIN,
             Self::Output | Self::Error | Self::Report | Self::Captured { .. } => {
                 EpollFlags::EPOLLOUT
             }
         };
-        Readiness { events, ..Readiness::ALWAYS }
+        FileReadiness { events, ..FileReadiness::ALWAYS }
     }
 
     fn read(&mut self, context: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     abi::{Id, SignalSet},
-    kernel::{fs::status::Status, readiness::Readiness},
+    kernel::{fs::status::Status, readiness::FileReadiness},
 };
 
 pub(crate) struct ThreadName {
@@ -23,8 +23,8 @@ impl File for ThreadName {
         true
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
-        Readiness::ALWAYS
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
+        FileReadiness::ALWAYS
     }
 
     fn status(&self, number: u64) -> Result<Status, Errno> {

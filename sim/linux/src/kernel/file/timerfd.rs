@@ -12,7 +12,7 @@ use crate::{
     kernel::{
         clock::{Clock, Schedule, Timer},
         fs::status::Status,
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -56,9 +56,9 @@ impl File for TimerFd {
         Some("[timerfd]")
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         let expiries = self.timer().expiries();
-        Readiness::new(expiries).with(EpollFlags::EPOLLIN, expiries > self.taken)
+        FileReadiness::new(expiries).with(EpollFlags::EPOLLIN, expiries > self.taken)
     }
 
     fn read(&mut self, _: &mut Context<'_>, _: u64, limit: usize) -> Result<Vec<u8>, Errno> {

@@ -13,7 +13,7 @@ use harness::NodeId;
 use super::location::OwnFile;
 
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Usage {
+pub(crate) enum ClaimKind {
     Open,
     Lock,
     /// A mapping that shows later writes.
@@ -22,7 +22,7 @@ pub(crate) enum Usage {
     Endpoint,
 }
 
-impl Usage {
+impl ClaimKind {
     /// Names what two nodes would have to share for this and another use.
     fn conflict(self, other: Self) -> Option<&'static str> {
         match (self, other) {
@@ -36,7 +36,7 @@ impl Usage {
 
 /// A node's use of a file. It ends with its last clone.
 #[derive(Clone)]
-pub(crate) struct Claim(Arc<(NodeId, Usage)>);
+pub(crate) struct Claim(Arc<(NodeId, ClaimKind)>);
 
 impl Claim {
     /// Adds it to a list, unless it is there.
@@ -47,18 +47,22 @@ impl Claim {
     }
 }
 
-type Holders = Vec<Weak<(NodeId, Usage)>>;
+type Holders = Vec<Weak<(NodeId, ClaimKind)>>;
 
 /// The claims on the files of a volume, by their numbers.
 #[derive(Default)]
 struct Claims(Mutex<BTreeMap<u64, Holders>>);
 
-pub(crate) struct Conflict {
+pub(crate) struct ClaimConflict {
     pub(crate) node: NodeId,
     pub(crate) what: &'static str,
 }
 
-pub(crate) fn claim(file: &OwnFile, node: NodeId, usage: Usage) -> Result<Claim, Conflict> {
+pub(crate) fn claim(
+    file: &OwnFile,
+    node: NodeId,
+    usage: ClaimKind,
+) -> Result<Claim, ClaimConflict> {
     let claims = file.inode.volume().kernel_memory::<Claims>();
     let mut files = claims.0.lock().unwrap_or_else(PoisonError::into_inner);
     let holders = files.entry(file.key.number).or_default();
@@ -68,7 +72,9 @@ pub(crate) fn claim(file: &OwnFile, node: NodeId, usage: Usage) -> Result<Claim,
     for holder in holders.iter().filter_map(Weak::upgrade) {
         let (other_node, other_usage) = *holder;
         match usage.conflict(other_usage) {
-            Some(what) if other_node != node => return Err(Conflict { node: other_node, what }),
+            Some(what) if other_node != node => {
+                return Err(ClaimConflict { node: other_node, what });
+            }
             _ if *holder == (node, usage) => same = Some(holder),
             _ => {}
         }

@@ -17,7 +17,7 @@ use libc::S_IFDIR;
 use nix::errno::Errno;
 
 use super::{
-    event_queue::Event,
+    event_queue::FileEvent,
     location::{Mount, OwnFile, OwnPath},
     status::Status,
     watches::Watches,
@@ -91,13 +91,13 @@ impl Dentry {
 
     fn post_to_directory(&self, mask: InotifyMask, cookie: u32, unless: InotifyMask) {
         if let Some(Link { directory, name }) = &*self.link.borrow() {
-            let event = Event { cookie, ..Event::of_entry(self.with_kind(mask), name) };
+            let event = FileEvent { cookie, ..FileEvent::of_entry(self.with_kind(mask), name) };
             self.watches.post(directory.file.key, &event, unless);
         }
     }
 
     fn post_to_file(&self, mask: InotifyMask, unless: InotifyMask) {
-        self.watches.post(self.file.key, &Event::new(self.with_kind(mask)), unless);
+        self.watches.post(self.file.key, &FileEvent::new(self.with_kind(mask)), unless);
     }
 
     /// Reports a change to the attributes or the length of its file.
@@ -131,7 +131,7 @@ impl Dentry {
     /// Notes that the volume has removed its name.
     pub(crate) fn remove(self: Rc<Self>) {
         let Some(Link { directory, name }) = self.link.borrow().clone() else { return };
-        let event = Event::of_entry(self.with_kind(InotifyMask::DELETE), &name);
+        let event = FileEvent::of_entry(self.with_kind(InotifyMask::DELETE), &name);
         if !self.is_directory {
             self.report_link_count();
         }
@@ -229,7 +229,7 @@ impl Dentries {
         // Like the end of a file, this event never says that it is of a directory.
         self.watches.post(
             moved.file.key,
-            &Event::new(InotifyMask::MOVE_SELF),
+            &FileEvent::new(InotifyMask::MOVE_SELF),
             InotifyMask::empty(),
         );
         Ok(())

@@ -8,7 +8,7 @@ use zerocopy::IntoBytes as _;
 
 use crate::{
     abi::{EpollFlags, InotifyHeader, InotifyMask, MAX_INOTIFY_EVENTS, path_bytes},
-    kernel::readiness::Readiness,
+    kernel::readiness::FileReadiness,
 };
 
 const HEADER_BYTES: usize = size_of::<InotifyHeader>();
@@ -17,7 +17,7 @@ const NO_WATCH: c_int = -1;
 
 /// Something that has happened to a watched file, or to an entry of a watched directory.
 #[derive(Clone)]
-pub(super) struct Event {
+pub(super) struct FileEvent {
     pub(super) mask: InotifyMask,
     /// The name of the entry.
     pub(super) name: Option<Rc<str>>,
@@ -25,7 +25,7 @@ pub(super) struct Event {
     pub(super) cookie: u32,
 }
 
-impl Event {
+impl FileEvent {
     /// Returns an event of the watched file itself.
     pub(super) fn new(mask: InotifyMask) -> Self {
         Self { mask, name: None, cookie: 0 }
@@ -60,7 +60,7 @@ impl Event {
 #[derive(Default)]
 pub(crate) struct EventQueue {
     /// Each event with the number of its watch, oldest first.
-    events: VecDeque<(c_int, Event)>,
+    events: VecDeque<(c_int, FileEvent)>,
     /// Whether one of them is an overflow. That stands for all that are dropped until it is read.
     has_overflow: bool,
     /// The number of events that it has ever held.
@@ -68,10 +68,10 @@ pub(crate) struct EventQueue {
 }
 
 impl EventQueue {
-    pub(super) fn push(&mut self, watch: c_int, event: Event) {
+    pub(super) fn push(&mut self, watch: c_int, event: FileEvent) {
         if self.events.len() >= MAX_INOTIFY_EVENTS {
             if !std::mem::replace(&mut self.has_overflow, true) {
-                self.append(NO_WATCH, Event::new(InotifyMask::Q_OVERFLOW));
+                self.append(NO_WATCH, FileEvent::new(InotifyMask::Q_OVERFLOW));
             }
             return;
         }
@@ -85,7 +85,7 @@ impl EventQueue {
         }
     }
 
-    fn append(&mut self, watch: c_int, event: Event) {
+    fn append(&mut self, watch: c_int, event: FileEvent) {
         self.events.push_back((watch, event));
         self.edges += 1;
     }
@@ -112,7 +112,7 @@ impl EventQueue {
         self.events.iter().map(|(_, event)| event.record_bytes()).sum()
     }
 
-    pub(crate) fn readiness(&self) -> Readiness {
-        Readiness::new(self.edges).with(EpollFlags::EPOLLIN, !self.events.is_empty())
+    pub(crate) fn readiness(&self) -> FileReadiness {
+        FileReadiness::new(self.edges).with(EpollFlags::EPOLLIN, !self.events.is_empty())
     }
 }

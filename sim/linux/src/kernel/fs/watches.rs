@@ -13,14 +13,14 @@ use libc::c_int;
 use nix::errno::Errno;
 
 use super::{
-    event_queue::{Event, EventQueue},
+    event_queue::{EventQueue, FileEvent},
     location::FileKey,
 };
 use crate::abi::{InotifyMask, MAX_INOTIFY_INSTANCES, MAX_INOTIFY_WATCHES};
 
 /// A file or a directory that can be watched.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Target {
+pub(crate) enum WatchTarget {
     Own(FileKey),
     /// A path of the host, or a made-up one. It has no events.
     ReadOnly(String),
@@ -28,7 +28,7 @@ pub(crate) enum Target {
 
 type InstanceId = u64;
 
-struct Watch {
+struct InotifyWatch {
     number: c_int,
     mask: InotifyMask,
 }
@@ -37,46 +37,49 @@ struct Watch {
 struct InstanceState {
     queue: EventQueue,
     /// The targets of its watches, by their numbers.
-    targets: BTreeMap<c_int, Target>,
+    targets: BTreeMap<c_int, WatchTarget>,
     last_number: c_int,
 }
 
 #[derive(Default)]
-struct Table {
+struct WatchTable {
     instances: BTreeMap<InstanceId, InstanceState>,
     last_instance: InstanceId,
-    watches: BTreeMap<(Target, InstanceId), Watch>,
+    watches: BTreeMap<(WatchTarget, InstanceId), InotifyWatch>,
     has_new_events: bool,
 }
 
-impl Table {
+impl WatchTable {
     fn instance(&mut self, id: InstanceId) -> &mut InstanceState {
         self.instances.get_mut(&id).expect("an instance outlives its watches")
     }
 
     /// Returns the instances that watch a file with a mask that meets a condition.
     fn watchers(&self, file: FileKey, holds: impl Fn(InotifyMask) -> bool) -> Vec<InstanceId> {
-        let all = (Target::Own(file), InstanceId::MIN)..=(Target::Own(file), InstanceId::MAX);
+        let all =
+            (WatchTarget::Own(file), InstanceId::MIN)..=(WatchTarget::Own(file), InstanceId::MAX);
         let selected = self.watches.range(all).filter(|(_, watch)| holds(watch.mask));
         selected.map(|((_, instance), _)| *instance).collect()
     }
 
-    fn queue(&mut self, instance: InstanceId, number: c_int, event: Event) {
+    fn queue(&mut self, instance: InstanceId, number: c_int, event: FileEvent) {
         self.instance(instance).queue.push(number, event);
         self.has_new_events = true;
     }
 
     /// Removes a watch, whose last event says so.
-    fn end_watch(&mut self, target: Target, instance: InstanceId) {
-        let Some(Watch { number, .. }) = self.watches.remove(&(target, instance)) else { return };
+    fn end_watch(&mut self, target: WatchTarget, instance: InstanceId) {
+        let Some(InotifyWatch { number, .. }) = self.watches.remove(&(target, instance)) else {
+            return;
+        };
         self.instance(instance).targets.remove(&number);
-        self.queue(instance, number, Event::new(InotifyMask::IGNORED));
+        self.queue(instance, number, FileEvent::new(InotifyMask::IGNORED));
     }
 }
 
 /// Its clones share one table, because a file has events when it is dropped, and has no kernel at hand then.
 #[derive(Clone, Default)]
-pub(crate) struct Watches(Rc<RefCell<Table>>);
+pub(crate) struct Watches(Rc<RefCell<WatchTable>>);
 
 impl Watches {
     /// Adds an instance, unless the node has too many.
@@ -101,11 +104,13 @@ impl Watches {
     pub(crate) fn follow_copies(&self, copy_of: impl Fn(&str) -> Option<FileKey>) {
         let mut table = self.0.borrow_mut();
         let mut moves = Vec::new();
-        for (key, _) in table.watches.range((Target::ReadOnly(String::new()), InstanceId::MIN)..) {
-            if let (Target::ReadOnly(path), _) = key
+        for (key, _) in
+            table.watches.range((WatchTarget::ReadOnly(String::new()), InstanceId::MIN)..)
+        {
+            if let (WatchTarget::ReadOnly(path), _) = key
                 && let Some(copy) = copy_of(path)
             {
-                moves.push((key.clone(), Target::Own(copy)));
+                moves.push((key.clone(), WatchTarget::Own(copy)));
             }
         }
 
@@ -121,27 +126,27 @@ impl Watches {
     }
 
     /// Gives an event to the watches on a file that want it, and that have none of the options in `unless`.
-    pub(super) fn post(&self, file: FileKey, event: &Event, unless: InotifyMask) {
+    pub(super) fn post(&self, file: FileKey, event: &FileEvent, unless: InotifyMask) {
         let mut table = self.0.borrow_mut();
         let kind = event.mask - InotifyMask::ISDIR;
 
         for instance in table.watchers(file, |mask| mask.contains(kind) && !mask.intersects(unless))
         {
-            let Watch { number, mask } = table.watches[&(Target::Own(file), instance)];
+            let InotifyWatch { number, mask } = table.watches[&(WatchTarget::Own(file), instance)];
             table.queue(instance, number, event.clone());
             if mask.contains(InotifyMask::ONESHOT) {
-                table.end_watch(Target::Own(file), instance);
+                table.end_watch(WatchTarget::Own(file), instance);
             }
         }
     }
 
     /// Ends the watches on a file that has ceased to exist.
     pub(super) fn end_all_on(&self, file: FileKey) {
-        self.post(file, &Event::new(InotifyMask::DELETE_SELF), InotifyMask::empty());
+        self.post(file, &FileEvent::new(InotifyMask::DELETE_SELF), InotifyMask::empty());
 
         let mut table = self.0.borrow_mut();
         for instance in table.watchers(file, |_| true) {
-            table.end_watch(Target::Own(file), instance);
+            table.end_watch(WatchTarget::Own(file), instance);
         }
     }
 }
@@ -159,7 +164,7 @@ impl Instance {
 
     /// Adds a watch, or changes the one that it has on that target, and returns its number. Fails with `ENOSPC` if the
     /// node has too many.
-    pub(crate) fn watch(&self, target: Target, mask: InotifyMask) -> Result<c_int, Errno> {
+    pub(crate) fn watch(&self, target: WatchTarget, mask: InotifyMask) -> Result<c_int, Errno> {
         let mut table = self.watches.0.borrow_mut();
         if let Some(watch) = table.watches.get_mut(&(target.clone(), self.id)) {
             if mask.contains(InotifyMask::MASK_CREATE) {
@@ -177,7 +182,7 @@ impl Instance {
         let number = state.last_number.checked_add(1).ok_or(Errno::ENOSPC)?;
         state.last_number = number;
         state.targets.insert(number, target.clone());
-        table.watches.insert((target, self.id), Watch { number, mask });
+        table.watches.insert((target, self.id), InotifyWatch { number, mask });
         Ok(number)
     }
 

@@ -27,14 +27,14 @@ const MAX_AGE_NS: u64 = 5 * SECOND_NS;
 pub(crate) struct UsageHistory {
     pub(crate) peak_mapped_bytes: u64,
     pub(crate) peak_resident_bytes: u64,
-    latest: Usage,
+    latest: MemoryUsage,
     /// The uptime of the latest.
     latest_at: u64,
     count: u64,
 }
 
 impl UsageHistory {
-    pub(crate) fn with(self, usage: Usage, now: u64) -> Self {
+    pub(crate) fn with(self, usage: MemoryUsage, now: u64) -> Self {
         Self {
             peak_mapped_bytes: self.peak_mapped_bytes.max(usage.mapped_bytes),
             peak_resident_bytes: self.peak_resident_bytes.max(usage.resident_bytes()),
@@ -45,20 +45,20 @@ impl UsageHistory {
     }
 
     /// Returns the latest estimate, if that will do for a process that is polled.
-    pub(crate) fn reusable(self, now: u64) -> Option<Usage> {
+    pub(crate) fn reusable(self, now: u64) -> Option<MemoryUsage> {
         (self.count >= FRESH_ESTIMATES && now < self.latest_at + MAX_AGE_NS).then_some(self.latest)
     }
 }
 
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Usage {
+pub(crate) struct MemoryUsage {
     pub(crate) mapped_bytes: u64,
     /// The resident bytes without a file, and those with one.
     pub(crate) anonymous_bytes: u64,
     pub(crate) file_bytes: u64,
 }
 
-impl Usage {
+impl MemoryUsage {
     /// Adds up the mappings in the text of `maps`.
     pub(crate) fn of(maps: &str, machine_bytes: u64) -> Self {
         estimate(maps, machine_bytes).into_iter().fold(Self::default(), |total, (_, usage)| Self {
@@ -134,7 +134,7 @@ impl<'a> Mapping<'a> {
 }
 
 /// Returns the lines of `maps`, each with its usage.
-fn estimate(maps: &str, machine_bytes: u64) -> Vec<(&str, Usage)> {
+fn estimate(maps: &str, machine_bytes: u64) -> Vec<(&str, MemoryUsage)> {
     let mappings = Vec::from_iter(maps.lines().filter_map(Mapping::parse));
     let mut allowance = machine_bytes / SHARES_OF_MACHINE / PAGE_BYTES * PAGE_BYTES;
     let mut follows_guard = false;
@@ -162,7 +162,8 @@ fn estimate(maps: &str, machine_bytes: u64) -> Vec<(&str, Usage)> {
             allowance -= share;
 
             let file_bytes = if has_file { share } else { 0 };
-            let usage = Usage { mapped_bytes, anonymous_bytes: share - file_bytes, file_bytes };
+            let usage =
+                MemoryUsage { mapped_bytes, anonymous_bytes: share - file_bytes, file_bytes };
             lines.push((mapping.line, usage));
         }
     }
@@ -183,7 +184,7 @@ pub(crate) fn detailed_maps(maps: &str, machine_bytes: u64) -> String {
 pub(crate) fn summed_maps(maps: &str, machine_bytes: u64) -> String {
     let start = maps.split('-').next().unwrap_or_default();
     let end = maps.lines().last().and_then(|line| line.split(['-', ' ']).nth(1));
-    let fields = Usage::of(maps, machine_bytes).fields();
+    let fields = MemoryUsage::of(maps, machine_bytes).fields();
     format!("{start}-{} ---p 00000000 00:00 0 [rollup]\n{fields}", end.unwrap_or_default())
 }
 
@@ -194,7 +195,7 @@ mod tests {
     fn resident_kib(mappings: &[&str]) -> u64 {
         let maps: String =
             mappings.iter().map(|start| format!("{start} 00000000 00:00 0 \n")).collect();
-        Usage::of(&maps, 2 << 30).resident_bytes() >> 10
+        MemoryUsage::of(&maps, 2 << 30).resident_bytes() >> 10
     }
 
     #[test]

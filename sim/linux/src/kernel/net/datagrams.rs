@@ -14,7 +14,7 @@ use harness::{
 
 use super::{
     hosts::{Hosts, implied_header},
-    ports::{Binding, Reservation, spread},
+    ports::{BoundAddress, Reservation, spread},
 };
 
 /// The space that a datagram takes beyond its bytes. As on Linux, the default buffer holds about 256 small ones.
@@ -122,7 +122,7 @@ impl Receiver {
         self.inbox.borrow_mut().refuse(datagram);
     }
 
-    fn binding(&self) -> Binding {
+    fn binding(&self) -> BoundAddress {
         self.reservation.binding.get()
     }
 

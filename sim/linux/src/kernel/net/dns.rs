@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 12;
 const MIN_DATAGRAM_BYTES: u16 = 512;
 const EDNS_DATAGRAM_BYTES: u16 = 4_096;
 
-pub(super) struct Reply {
+pub(super) struct DnsReply {
     pub(super) bytes: Vec<u8>,
     /// The name in the query, if that is valid.
     pub(super) name: Option<String>,
@@ -32,7 +32,7 @@ pub(super) fn reply_to(
     message: &[u8],
     protocol: Protocol,
     hosts: &[(IpAddr, &str)],
-) -> Option<Reply> {
+) -> Option<DnsReply> {
     if message.len() < HEADER_BYTES
         || header_buffer::has_flags(message, PacketFlag::RESPONSE).ok()?
     {
@@ -64,7 +64,7 @@ pub(super) fn reply_to(
 
     let is_valid = matches!(reply.rcode(), RCODE::NoError | RCODE::NameError);
     let question = reply.questions.first().filter(|_| is_valid);
-    Some(Reply { bytes, name: question.map(|question| name_of(question)) })
+    Some(DnsReply { bytes, name: question.map(|question| name_of(question)) })
 }
 
 /// Adds the sections of the reply to a query, and returns its code.

@@ -10,7 +10,7 @@ use std::{
 use harness::{NodeId, guest::IpHeader};
 use nix::errno::Errno;
 
-use super::ports::Binding;
+use super::ports::BoundAddress;
 use crate::{
     kernel::recorder::Recorder,
     supervision::{
@@ -175,7 +175,7 @@ fn without_repeats(mut entries: Vec<(IpAddr, &str)>) -> Vec<(IpAddr, &str)> {
 /// Returns the addresses of a packet from a service or from the harness's driver, which name only a node and a port. It goes
 /// to the first of the port's sockets that its sender can reach, and to one of IPv4 before others.
 pub(super) fn implied_header(
-    bindings: impl Iterator<Item = Binding>,
+    bindings: impl Iterator<Item = BoundAddress>,
     hosts: &Hosts,
     peer: NodeId,
     peer_port: u16,

@@ -11,9 +11,9 @@ use harness::guest::{IpHeader, Listener, Stream, StreamOptions};
 
 use super::{
     hosts::{Hosts, implied_header},
-    ports::{Binding, spread},
+    ports::{BoundAddress, spread},
 };
-use crate::{abi::EpollFlags, kernel::readiness::Readiness};
+use crate::{abi::EpollFlags, kernel::readiness::FileReadiness};
 
 pub(super) struct TcpPort {
     listener: Listener,
@@ -25,7 +25,7 @@ impl TcpPort {
         Rc::new(Self { listener, queues: RefCell::default() })
     }
 
-    pub(super) fn join(self: Rc<Self>, binding: Binding) -> Rc<AcceptQueue> {
+    pub(super) fn join(self: Rc<Self>, binding: BoundAddress) -> Rc<AcceptQueue> {
         let queue = Rc::new(AcceptQueue {
             port: self.clone(),
             binding,
@@ -90,7 +90,7 @@ impl TcpPort {
 /// The connections that wait at one socket.
 pub(crate) struct AcceptQueue {
     port: Rc<TcpPort>,
-    binding: Binding,
+    binding: BoundAddress,
     capacity: Cell<usize>,
     streams: RefCell<VecDeque<(Stream, IpHeader)>>,
     arrivals: Cell<u64>,
@@ -108,8 +108,8 @@ impl AcceptQueue {
         Some(first)
     }
 
-    pub(crate) fn readiness(&self) -> Readiness {
-        Readiness::new(self.arrivals.get())
+    pub(crate) fn readiness(&self) -> FileReadiness {
+        FileReadiness::new(self.arrivals.get())
             .with(EpollFlags::EPOLLIN, !self.streams.borrow().is_empty())
     }
 }

@@ -46,7 +46,7 @@ pub(super) struct NameServer {
     discovery: Option<Discovery>,
     /// It exists from the first connection on.
     listener: Option<Listener>,
-    sessions: Vec<Session>,
+    sessions: Vec<DnsConnection>,
     reported_names: BTreeSet<String>,
 }
 
@@ -97,7 +97,7 @@ impl NameServer {
         let Some(listener) = &self.listener else { return };
         let mut sessions = std::mem::take(&mut self.sessions);
         while let Some(stream) = listener.accept() {
-            sessions.push(Session { stream, query: Vec::new(), unsent: Vec::new() });
+            sessions.push(DnsConnection { stream, query: Vec::new(), unsent: Vec::new() });
         }
 
         sessions.retain_mut(|session| {
@@ -149,13 +149,13 @@ impl NameServer {
 }
 
 /// A connection. It holds at most one query and one reply, each with its length.
-struct Session {
+struct DnsConnection {
     stream: Stream,
     query: Vec<u8>,
     unsent: Vec<u8>,
 }
 
-impl Session {
+impl DnsConnection {
     /// Serves queries until the client ends the stream or sends one that gets no reply. `WouldBlock` means that it must wait.
     fn serve(&mut self, mut reply_to: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
         loop {

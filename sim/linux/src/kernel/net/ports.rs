@@ -24,7 +24,7 @@ pub(crate) enum Protocol {
 
 /// The address of a socket, with all that decides whether another may share it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Binding {
+pub(crate) struct BoundAddress {
     pub(crate) protocol: Protocol,
     /// An address of IPv4 is never in its mapped form.
     pub(crate) address: SocketAddr,
@@ -34,7 +34,7 @@ pub(crate) struct Binding {
     pub(crate) is_listening: bool,
 }
 
-impl Binding {
+impl BoundAddress {
     /// Returns its address, and the wildcard of IPv4 if it is a dual-stack socket.
     pub(super) fn addresses(self) -> impl Iterator<Item = IpAddr> {
         let ip = self.address.ip();
@@ -76,7 +76,7 @@ pub(super) fn spread<T>(sockets: &[T], sender: SocketAddr, seed: u64) -> Option<
 }
 
 /// The times of the run until which closed connections hold one port.
-type Expiries = BTreeMap<Binding, Duration>;
+type Expiries = BTreeMap<BoundAddress, Duration>;
 
 /// The ports of closed connections. The kernel holds them, so they outlast a kill.
 #[derive(Default)]
@@ -90,7 +90,7 @@ impl LingeringPorts {
 
 /// A socket's hold on a port, which ends when it is dropped.
 pub(crate) struct Reservation {
-    pub(crate) binding: Cell<Binding>,
+    pub(crate) binding: Cell<BoundAddress>,
     lingering: Arc<LingeringPorts>,
     network: Network,
 }
@@ -118,7 +118,7 @@ impl PortTable {
     /// Fails if a reservation other than the socket's `own` excludes a binding.
     pub(crate) fn check_free(
         &self,
-        binding: Binding,
+        binding: BoundAddress,
         own: Option<&Rc<Reservation>>,
     ) -> Result<(), Errno> {
         let port = binding.address.port();
@@ -136,8 +136,12 @@ impl PortTable {
     }
 
     /// Returns an ephemeral port that a binding would share with no other.
-    pub(crate) fn choose(&self, binding: Binding, preferred: Option<u16>) -> Result<u16, Errno> {
-        let mut exclusive = Binding { reuses_address: false, reuses_port: false, ..binding };
+    pub(crate) fn choose(
+        &self,
+        binding: BoundAddress,
+        preferred: Option<u16>,
+    ) -> Result<u16, Errno> {
+        let mut exclusive = BoundAddress { reuses_address: false, reuses_port: false, ..binding };
         let candidates = std::iter::from_fn(|| self.network.free_port()).take(u16::MAX.into());
 
         for port in preferred.into_iter().chain(candidates) {
@@ -150,7 +154,7 @@ impl PortTable {
     }
 
     /// Reserves a port, without a check.
-    pub(crate) fn reserve(&mut self, binding: Binding) -> Rc<Reservation> {
+    pub(crate) fn reserve(&mut self, binding: BoundAddress) -> Rc<Reservation> {
         let reservation = Rc::new(Reservation {
             binding: Cell::new(binding),
             lingering: self.lingering.clone(),

@@ -17,7 +17,7 @@ use super::{
     hosts::Hosts,
     listeners::{AcceptQueue, TcpPort},
     name_server::{NameServer, is_name_server, is_reserved},
-    ports::{Binding, LingeringPorts, PortTable, Reservation},
+    ports::{BoundAddress, LingeringPorts, PortTable, Reservation},
     unix::UnixTable,
 };
 use crate::{kernel::recorder::Recorder, supervision::Launch};
@@ -85,7 +85,7 @@ impl NetworkStack {
         self.name_server.end_step(has_exited);
     }
 
-    pub(crate) fn listen_tcp(&mut self, binding: Binding) -> Rc<AcceptQueue> {
+    pub(crate) fn listen_tcp(&mut self, binding: BoundAddress) -> Rc<AcceptQueue> {
         let number = binding.address.port();
         find_or_open(&mut self.tcp, number, || TcpPort::new(self.network.listen(number)))
             .join(binding)

@@ -19,7 +19,7 @@ use crate::{
     kernel::{
         file::interface::Context,
         net::{
-            ports::{Binding, Protocol, Reservation},
+            ports::{BoundAddress, Protocol, Reservation},
             stack::NetworkStack,
         },
     },
@@ -35,7 +35,7 @@ pub(super) struct LocalAddress {
     defers_port: bool,
     /// Whether Linux would let it bind an address that the machine lacks.
     binds_freely: bool,
-    binding: Binding,
+    binding: BoundAddress,
     reservation: Option<Rc<Reservation>>,
 }
 
@@ -45,7 +45,7 @@ impl LocalAddress {
         let ip = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let address = SocketAddr::new(ip, 0);
 
-        let binding = Binding {
+        let binding = BoundAddress {
             protocol,
             address,
             is_ipv6_only: false,
@@ -65,7 +65,7 @@ impl LocalAddress {
 
     /// Returns the address of a connection that this listener has accepted.
     pub(super) fn of_connection(&self, network: &mut NetworkStack, address: SocketAddr) -> Self {
-        let binding = Binding { address, is_listening: false, ..self.binding };
+        let binding = BoundAddress { address, is_listening: false, ..self.binding };
         let reservation = Some(network.ports.reserve(binding));
         Self {
             is_ipv6: self.is_ipv6,
@@ -77,7 +77,7 @@ impl LocalAddress {
         }
     }
 
-    fn update(&mut self, change: impl FnOnce(&mut Binding)) {
+    fn update(&mut self, change: impl FnOnce(&mut BoundAddress)) {
         change(&mut self.binding);
         if let Some(reservation) = &self.reservation {
             reservation.binding.set(self.binding);
@@ -161,7 +161,7 @@ impl LocalAddress {
         }
 
         let ports = &mut context.network.ports;
-        let mut binding = Binding { address, ..self.binding };
+        let mut binding = BoundAddress { address, ..self.binding };
         if address.port() == 0 {
             binding.address.set_port(ports.choose(binding, None)?);
         }
@@ -186,7 +186,7 @@ impl LocalAddress {
     }
 
     /// Marks it as a listener's. Of the sockets that share an address by `SO_REUSEADDR`, only the first can listen.
-    pub(super) fn listen(&mut self, network: &mut NetworkStack) -> Result<Binding, Errno> {
+    pub(super) fn listen(&mut self, network: &mut NetworkStack) -> Result<BoundAddress, Errno> {
         let reservation = self.reserve(network, None)?;
         network.ports.check_free(self.binding, Some(&reservation))?;
 
@@ -236,7 +236,7 @@ impl LocalAddress {
         if address.port() == 0 {
             self.reservation = None;
         }
-        self.update(|binding| *binding = Binding { address, is_listening: false, ..*binding });
+        self.update(|binding| *binding = BoundAddress { address, is_listening: false, ..*binding });
     }
 
     /// Keeps the port of a closed connection. An ephemeral one is released, because Linux uses those again for other peers.

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     abi::{Address, EpollFlags, Id, NetlinkHeader, Shutdown, split_structure},
-    kernel::{file::interface::Context, net::interfaces::answer_netlink, readiness::Readiness},
+    kernel::{file::interface::Context, net::interfaces::answer_netlink, readiness::FileReadiness},
 };
 
 const KERNEL: Address = Address::Netlink(0);
@@ -88,8 +88,8 @@ impl Transport for Netlink {
         })
     }
 
-    fn readiness(&self) -> Readiness {
-        Readiness::new(self.requests)
+    fn readiness(&self) -> FileReadiness {
+        FileReadiness::new(self.requests)
             .with(EpollFlags::EPOLLIN, !self.answers.is_empty())
             .with(EpollFlags::EPOLLOUT, true)
     }

@@ -27,7 +27,7 @@ use crate::{
             interface::{Context, Direction, File},
         },
         fs::status::Status,
-        readiness::Readiness,
+        readiness::FileReadiness,
         recorder::Recorder,
     },
 };
@@ -213,7 +213,7 @@ impl File for Socket {
         Ok(Status::made_up(number, S_IFSOCK | 0o777, 0))
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         self.transport.readiness()
     }
 

@@ -19,7 +19,7 @@ use crate::{
     kernel::{
         file::interface::Context,
         net::{listeners::AcceptQueue, ports::Protocol},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -61,7 +61,7 @@ impl Connection {
         context.wakes_waiters |= self.stream.peer() == context.network.hosts().own();
     }
 
-    fn readiness(&self, is_urgent_inline: bool) -> Readiness {
+    fn readiness(&self, is_urgent_inline: bool) -> FileReadiness {
         let state = self.stream.state();
         let mut shutdown = Shutdown::empty();
         shutdown
@@ -96,7 +96,7 @@ impl Connection {
     }
 }
 
-enum Link {
+enum Association {
     None,
     Listener(Rc<AcceptQueue>),
     Connection(Connection),
@@ -104,7 +104,7 @@ enum Link {
 
 pub(super) struct Tcp {
     local: LocalAddress,
-    link: Link,
+    link: Association,
     options: StreamOptions,
     is_urgent_inline: bool,
 }
@@ -112,13 +112,18 @@ pub(super) struct Tcp {
 impl Tcp {
     pub(super) fn new(family: c_int) -> Self {
         let local = LocalAddress::new(family, Protocol::Tcp);
-        Self { local, link: Link::None, options: StreamOptions::default(), is_urgent_inline: false }
+        Self {
+            local,
+            link: Association::None,
+            options: StreamOptions::default(),
+            is_urgent_inline: false,
+        }
     }
 
     fn connection(&self) -> Option<&Connection> {
         match &self.link {
-            Link::Connection(connection) => Some(connection),
-            Link::None | Link::Listener(_) => None,
+            Association::Connection(connection) => Some(connection),
+            Association::None | Association::Listener(_) => None,
         }
     }
 
@@ -148,13 +153,15 @@ impl Tcp {
 
         let connection = Connection { owes_result: true, ..Connection::new(stream, header.target) };
         connection.wake_peer(context);
-        self.link = Link::Connection(connection);
+        self.link = Association::Connection(connection);
         Ok(())
     }
 
     /// Resets its connections, so that it can connect or listen again.
     fn disconnect(&mut self) {
-        if let Link::Connection(connection) = std::mem::replace(&mut self.link, Link::None) {
+        if let Association::Connection(connection) =
+            std::mem::replace(&mut self.link, Association::None)
+        {
             connection.stream.abort();
         }
         self.local.disconnect();
@@ -208,10 +215,10 @@ impl Transport for Tcp {
             return Ok(());
         }
         let connection = match &mut self.link {
-            Link::None => {
+            Association::None => {
                 return self.begin_handshake(context, &name.address).and(Err(Errno::EINPROGRESS));
             }
-            Link::Connection(connection) if connection.owes_result => connection,
+            Association::Connection(connection) if connection.owes_result => connection,
             _ => return Err(Errno::EISCONN),
         };
 
@@ -226,26 +233,26 @@ impl Transport for Tcp {
     }
 
     fn listen(&mut self, context: &mut Context<'_>, capacity: usize) -> Result<(), Errno> {
-        if matches!(self.link, Link::None) {
+        if matches!(self.link, Association::None) {
             let binding = self.local.listen(context.network)?;
             context.recorder.open_port(binding.address.port());
-            self.link = Link::Listener(context.network.listen_tcp(binding));
+            self.link = Association::Listener(context.network.listen_tcp(binding));
         }
 
-        let Link::Listener(queue) = &self.link else { return Err(Errno::EINVAL) };
+        let Association::Listener(queue) = &self.link else { return Err(Errno::EINVAL) };
         queue.set_capacity(capacity);
         Ok(())
     }
 
     fn is_listening(&self) -> bool {
-        matches!(self.link, Link::Listener(_))
+        matches!(self.link, Association::Listener(_))
     }
 
     fn accept(
         &mut self,
         context: &mut Context<'_>,
     ) -> Result<(Box<dyn Transport>, Address), Errno> {
-        let Link::Listener(queue) = &self.link else { return Err(Errno::EINVAL) };
+        let Association::Listener(queue) = &self.link else { return Err(Errno::EINVAL) };
         let (stream, header) = queue.pop().ok_or(Errno::EAGAIN)?;
 
         // The options of the accepted socket may widen the client's window.
@@ -254,7 +261,7 @@ impl Transport for Tcp {
 
         let accepted = Self {
             local: self.local.of_connection(context.network, header.target),
-            link: Link::Connection(connection),
+            link: Association::Connection(connection),
             options: self.options,
             is_urgent_inline: self.is_urgent_inline,
         };
@@ -263,10 +270,10 @@ impl Transport for Tcp {
 
     fn shut_down(&mut self, how: Shutdown) -> Result<(), Errno> {
         match &mut self.link {
-            Link::None => return Err(Errno::ENOTCONN),
-            Link::Listener(_) if how.contains(Shutdown::READ) => self.disconnect(),
-            Link::Listener(_) => {}
-            Link::Connection(connection) => match connection.stream.state() {
+            Association::None => return Err(Errno::ENOTCONN),
+            Association::Listener(_) if how.contains(Shutdown::READ) => self.disconnect(),
+            Association::Listener(_) => {}
+            Association::Connection(connection) => match connection.stream.state() {
                 state if is_closed(state) => return Err(Errno::ENOTCONN),
                 state if state.is_connecting => connection.stream.cancel(),
                 _ => connection.shut_down(how),
@@ -335,11 +342,13 @@ impl Transport for Tcp {
         self.connection().is_some_and(|connection| connection.stream.bytes_before_mark() == Some(0))
     }
 
-    fn readiness(&self) -> Readiness {
+    fn readiness(&self) -> FileReadiness {
         match &self.link {
-            Link::None => Readiness::NONE.with(EpollFlags::EPOLLOUT | EpollFlags::EPOLLHUP, true),
-            Link::Listener(queue) => queue.readiness(),
-            Link::Connection(connection) => connection.readiness(self.is_urgent_inline),
+            Association::None => {
+                FileReadiness::NONE.with(EpollFlags::EPOLLOUT | EpollFlags::EPOLLHUP, true)
+            }
+            Association::Listener(queue) => queue.readiness(),
+            Association::Connection(connection) => connection.readiness(self.is_urgent_inline),
         }
     }
 
@@ -354,7 +363,7 @@ impl Transport for Tcp {
     }
 
     fn take_error(&mut self) -> Option<Errno> {
-        let Link::Connection(connection) = &mut self.link else { return None };
+        let Association::Connection(connection) = &mut self.link else { return None };
         if connection.has_broken_pipe(connection.stream.state()) {
             connection.has_reported_error = true;
             return Some(Errno::EPIPE);

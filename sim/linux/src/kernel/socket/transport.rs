@@ -10,7 +10,7 @@ use crate::{
     kernel::{
         file::{description::Description, interface::Context},
         fs::location::FileKey,
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -110,7 +110,7 @@ pub(crate) trait Transport {
         Err(Errno::EAGAIN)
     }
 
-    fn readiness(&self) -> Readiness;
+    fn readiness(&self) -> FileReadiness;
 
     /// Returns the number of bytes that wait in a stream, or that of the next datagram.
     fn unread(&self) -> usize;
@@ -136,8 +136,8 @@ pub(crate) trait Transport {
 }
 
 /// Returns the events that follow from the directions which have ended.
-pub(super) fn readiness_after(shutdown: Shutdown, edges: u64) -> Readiness {
-    Readiness::new(edges)
+pub(super) fn readiness_after(shutdown: Shutdown, edges: u64) -> FileReadiness {
+    FileReadiness::new(edges)
         .with(EpollFlags::EPOLLIN | EpollFlags::EPOLLRDHUP, shutdown.contains(Shutdown::READ))
         .with(EpollFlags::EPOLLHUP, shutdown.is_all())
 }

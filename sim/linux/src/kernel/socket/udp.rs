@@ -31,7 +31,7 @@ use crate::{
             interfaces::{MTU, index_of},
             ports::Protocol,
         },
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -325,7 +325,7 @@ impl Transport for Udp {
         Ok(describe_refusal(&self.local, datagram))
     }
 
-    fn readiness(&self) -> Readiness {
+    fn readiness(&self) -> FileReadiness {
         let inbox = self.inbox.borrow();
         readiness_after(self.shutdown, inbox.edges)
             .with(EpollFlags::EPOLLIN, inbox.first().is_some())

@@ -17,7 +17,7 @@ use crate::{
     kernel::{
         file::interface::{Context, MAX_CHUNK_BYTES},
         net::unix::{Endpoint, Packet, Passed, UnixKey},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -387,7 +387,7 @@ impl Transport for Unix {
         if has_ended { Ok(Message::default()) } else { Err(Errno::EAGAIN) }
     }
 
-    fn readiness(&self) -> Readiness {
+    fn readiness(&self) -> FileReadiness {
         let own = &*self.own;
         let peer = own.peer();
         let is_unconnected = own.kind != SOCK_DGRAM && peer.is_none() && !self.is_listening();

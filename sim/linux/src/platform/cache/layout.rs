@@ -25,13 +25,13 @@ pub(super) struct AdvisedRange {
 }
 
 #[derive(Default)]
-pub(super) struct Layout {
+pub(super) struct MemoryLayout {
     pub(super) shared: Vec<SharedMapping>,
     pub(super) advised: Vec<AdvisedRange>,
     pub(super) private_bytes: usize,
 }
 
-impl Layout {
+impl MemoryLayout {
     /// Reads a process's `smaps`, given the node's memories by their inodes. Returns `None` if a copy of the process would
     /// share memory with the original.
     pub(super) fn parse(smaps: &str, memories: &BTreeMap<u64, Handle>) -> Option<Self> {

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
     snapshot::Snapshot,
-    tape::{Chunk, Entry, Position, Tape},
+    tape::{Chunk, Tape, TapeEntry, TapePosition},
 };
 use crate::platform::{
     memory_watch::{MemoryLimit, MemoryWatch},
@@ -46,7 +46,7 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Answer for T {}
 /// The hash and the size of a session's requests.
 #[derive(Default)]
 struct RequestHasher {
-    position: Position,
+    position: TapePosition,
     bytes: usize,
 }
 
@@ -79,7 +79,7 @@ struct Playback {
 }
 
 impl Playback {
-    fn answer<T: Answer>(&mut self, position: Position, tape: &Tape) -> Option<T> {
+    fn answer<T: Answer>(&mut self, position: TapePosition, tape: &Tape) -> Option<T> {
         if self.chunk.entries.get(self.next).is_none_or(|entry| entry.position != position) {
             self.chunk = tape.find(position)?;
             self.next = 0;
@@ -151,7 +151,7 @@ impl Drop for Head {
     }
 }
 
-struct State {
+struct SessionState {
     real: Processes,
     memory_watch: MemoryWatch,
     head: Option<Head>,
@@ -162,7 +162,7 @@ struct State {
     charged: Duration,
 }
 
-impl Drop for State {
+impl Drop for SessionState {
     fn drop(&mut self) {
         self.memory_watch.clear();
         self.real.kill_all();
@@ -170,7 +170,7 @@ impl Drop for State {
     }
 }
 
-impl State {
+impl SessionState {
     /// Answers a request from the tape, or else by `perform`.
     fn answer<T: Answer>(
         &mut self,
@@ -196,7 +196,7 @@ impl State {
 
         head.end_playback(&mut self.real);
         let answer = perform(&mut self.real);
-        head.recording.entries.push(Entry { position, answer: Box::new(answer.clone()) });
+        head.recording.entries.push(TapeEntry { position, answer: Box::new(answer.clone()) });
         head.recording.bytes += OVERHEAD_BYTES + size_of::<T>();
         answer
     }
@@ -218,7 +218,7 @@ impl State {
 ///
 /// An operation is a plain function, so it can capture nothing that the hash of its request would miss.
 #[derive(Clone)]
-pub(crate) struct Session(Rc<RefCell<State>>);
+pub(crate) struct Session(Rc<RefCell<SessionState>>);
 
 impl Session {
     pub(crate) fn new(cache: Option<&PrefixCache>, memory_limit: MemoryLimit) -> Self {
@@ -228,7 +228,7 @@ impl Session {
             playback: Some(Playback::default()),
             recording: Chunk::default(),
         });
-        Self(Rc::new(RefCell::new(State {
+        Self(Rc::new(RefCell::new(SessionState {
             real: Processes::default(),
             memory_watch: MemoryWatch::new(memory_limit),
             head,
@@ -344,7 +344,7 @@ impl Session {
         }
 
         let Some(backlog) = state.backlog() else {
-            let State { real, memory_watch, recording, .. } = &mut *state;
+            let SessionState { real, memory_watch, recording, .. } = &mut *state;
             memory_watch.guard(real, |real| operation(real, &arguments));
             if let Some(recording) = recording {
                 recording.add_request(arguments, operation, ());
@@ -386,7 +386,7 @@ impl Session {
     pub(crate) fn checkpoint(&self) {
         self.ask((), |_, ()| ());
 
-        if let State { real, head: Some(head @ Head { playback: None, .. }), .. } =
+        if let SessionState { real, head: Some(head @ Head { playback: None, .. }), .. } =
             &mut *self.0.borrow_mut()
         {
             head.recording.snapshot = Snapshot::take(real).map(OnceLock::from).unwrap_or_default();
@@ -424,7 +424,7 @@ impl Session {
 
     /// Goes on with real processes, and records nothing more.
     pub(crate) fn leave_cache(&self) {
-        let State { real, head, .. } = &mut *self.0.borrow_mut();
+        let SessionState { real, head, .. } = &mut *self.0.borrow_mut();
         if let Some(head) = head {
             head.end_playback(real);
         }

@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use syscalls::Sysno;
 
 use super::{
-    layout::{AdvisedRange, Layout},
+    layout::{AdvisedRange, MemoryLayout},
     template::{Template, clone, open},
 };
 use crate::platform::{
@@ -121,7 +121,7 @@ impl SavedThread {
 fn advise(
     thread: RealThread,
     base: &Registers,
-    layout: &Layout,
+    layout: &MemoryLayout,
     advice: fn(&AdvisedRange) -> c_int,
 ) -> Result<(), Errno> {
     for range in &layout.advised {
@@ -134,14 +134,14 @@ struct SavedProcess {
     template: Template,
     leader: SavedThread,
     others: Vec<SavedThread>,
-    layout: Layout,
+    layout: MemoryLayout,
     /// Those of the leader, which the copies of all threads inherit.
     traps: SavedTraps,
 }
 
 impl SavedProcess {
     /// Returns `None` if the process cannot be copied, as when its first thread has ended.
-    fn save(real: &Processes, process: RealThread, layout: Layout) -> Option<Self> {
+    fn save(real: &Processes, process: RealThread, layout: MemoryLayout) -> Option<Self> {
         let threads = real.threads.iter().filter(|(_, thread)| thread.leader == process);
         let mut others: Vec<_> = threads
             .map(|(handle, thread)| SavedThread::save(*handle, thread).ok())
@@ -210,7 +210,7 @@ impl Snapshot {
         }
 
         for process in real.leaders() {
-            let layout = Layout::parse(&process.proc_file("smaps").ok()?, &inodes)?;
+            let layout = MemoryLayout::parse(&process.proc_file("smaps").ok()?, &inodes)?;
             snapshot.processes.push(SavedProcess::save(real, process, layout)?);
         }
         Some(snapshot)

@@ -12,17 +12,17 @@ use super::snapshot::Snapshot;
 const MAX_BYTES: usize = 1 << 30;
 
 /// The hash of a request and of all before it.
-pub(super) type Position = u64;
+pub(super) type TapePosition = u64;
 
-pub(super) struct Entry {
-    pub(super) position: Position,
+pub(super) struct TapeEntry {
+    pub(super) position: TapePosition,
     pub(super) answer: Box<dyn Any + Send + Sync>,
 }
 
 /// Consecutive entries. Another chunk may branch off after any of them.
 #[derive(Default)]
 pub(super) struct Chunk {
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<TapeEntry>,
     pub(super) bytes: usize,
     /// The state after the last entry.
     pub(super) snapshot: OnceLock<Snapshot>,
@@ -43,7 +43,7 @@ struct Slot {
 #[derive(Default)]
 struct Index {
     /// By the positions of their first entries.
-    slots: BTreeMap<Position, Slot>,
+    slots: BTreeMap<TapePosition, Slot>,
     bytes: usize,
     uses: u64,
 }
@@ -56,7 +56,7 @@ impl Tape {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn find(&self, position: Position) -> Option<Arc<Chunk>> {
+    pub(super) fn find(&self, position: TapePosition) -> Option<Arc<Chunk>> {
         let Index { slots, uses, .. } = &mut *self.index();
         let slot = slots.get_mut(&position)?;
         *uses += 1;
@@ -94,7 +94,7 @@ mod tests {
     fn least_recently_used_chunk_is_evicted() {
         let tape = Tape::default();
         for position in 0..4 {
-            let entries = vec![Entry { position, answer: Box::new(()) }];
+            let entries = vec![TapeEntry { position, answer: Box::new(()) }];
             tape.store(Arc::new(Chunk { entries, bytes: MAX_BYTES / 3, ..Chunk::default() }));
             tape.find(0);
         }

@@ -5,7 +5,7 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 use libc::{EM_X86_64, ET_CORE, EV_CURRENT, PT_LOAD, PT_NOTE};
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::{mappings::Mapping, notes::NOTE_ALIGNMENT};
+use super::{mappings::CoreMapping, notes::NOTE_ALIGNMENT};
 use crate::{
     abi::{ElfHeader, PAGE_BYTES, SegmentHeader, padded},
     platform::ptrace::RealThread,
@@ -18,7 +18,7 @@ const MAX_MAPPINGS: usize = u16::MAX as usize - 2;
 /// The magic number, 64 bits, little-endian, version 1.
 const IDENTITY: &[u8] = b"\x7fELF\x02\x01\x01";
 
-pub(super) fn check_size(mappings: &[Mapping]) -> Result<(), String> {
+pub(super) fn check_size(mappings: &[CoreMapping]) -> Result<(), String> {
     let bytes: u64 = mappings.iter().map(|mapping| mapping.saved_bytes).sum();
     if bytes <= MAX_BYTES && mappings.len() <= MAX_MAPPINGS {
         return Ok(());
@@ -36,7 +36,7 @@ pub(super) fn write_elf(
     core: &File,
     process: RealThread,
     notes: &[u8],
-    mappings: &[Mapping],
+    mappings: &[CoreMapping],
 ) -> io::Result<()> {
     let segment_count = 1 + mappings.len();
     let header = ElfHeader {

@@ -11,7 +11,7 @@ use crate::{abi::PAGE_BYTES, platform::ptrace::RealThread};
 const USED_PAGE: u64 = 0b11 << 62;
 const ZEROS: [u8; PAGE_BYTES as usize] = [0; _];
 
-pub(super) struct Mapping {
+pub(super) struct CoreMapping {
     pub(super) start: u64,
     pub(super) length: u64,
     /// The flags of its ELF segment.
@@ -29,7 +29,7 @@ pub(in crate::platform) fn is_host_file(name: &str) -> bool {
 }
 
 /// Lists the mappings of a process, without those that cannot be read or have `MADV_DONTDUMP`.
-pub(super) fn list_mappings(process: RealThread) -> io::Result<Vec<Mapping>> {
+pub(super) fn list_mappings(process: RealThread) -> io::Result<Vec<CoreMapping>> {
     let smaps = process.proc_file("smaps")?;
     let mut mappings = Vec::new();
     let mut heading = "";
@@ -44,7 +44,7 @@ pub(super) fn list_mappings(process: RealThread) -> io::Result<Vec<Mapping>> {
             }
             Some(("Anonymous" | "Swap", size)) => is_changed |= size.trim() != "0 kB",
             Some(("VmFlags", flags)) if flags.contains(" rd") && !flags.contains(" dd") => {
-                let mut mapping = Mapping::parse(heading).ok_or(io::ErrorKind::InvalidData)?;
+                let mut mapping = CoreMapping::parse(heading).ok_or(io::ErrorKind::InvalidData)?;
                 mapping.saved_bytes = mapping.needed_bytes(process, is_changed);
                 mappings.push(mapping);
             }
@@ -54,7 +54,7 @@ pub(super) fn list_mappings(process: RealThread) -> io::Result<Vec<Mapping>> {
     Ok(mappings)
 }
 
-impl Mapping {
+impl CoreMapping {
     fn parse(line: &str) -> Option<Self> {
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let fields = Vec::from_iter(line.splitn(6, ' ').map(str::trim));

@@ -5,7 +5,7 @@ use std::{fs, io};
 use libc::{NT_AUXV, NT_FPREGSET, NT_PRPSINFO, NT_PRSTATUS, c_int};
 use zerocopy::{FromZeros as _, IntoBytes as _};
 
-use super::mappings::Mapping;
+use super::mappings::CoreMapping;
 use crate::{
     abi::{
         Id, NT_FILE, NT_SIGINFO, NoteHeader, PAGE_BYTES, ProcessNote, SignalInfo, SignalSet,
@@ -109,7 +109,10 @@ impl Notes {
     }
 
     /// Lists mappings with the paths of their files.
-    pub(super) fn add_files<'a>(&mut self, files: impl Iterator<Item = (&'a Mapping, &'a str)>) {
+    pub(super) fn add_files<'a>(
+        &mut self,
+        files: impl Iterator<Item = (&'a CoreMapping, &'a str)>,
+    ) {
         let mut ranges = Vec::new();
         let mut paths = Vec::new();
         for (mapping, path) in files {

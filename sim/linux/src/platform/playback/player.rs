@@ -11,7 +11,7 @@ use crate::platform::{
     affinity::Binding,
     cache::Snapshot,
     processes::Processes,
-    recording::{Entry, Record, RecordedTurn},
+    recording::{Record, RecordedEntry, RecordedTurn},
     trap::Trap,
 };
 
@@ -100,10 +100,10 @@ impl Player {
                 return Err(Halt::Interrupted(None));
             }
             match self.record.entries[index] {
-                Entry::Request(ref repeat) => {
+                RecordedEntry::Request(ref repeat) => {
                     repeat(&mut self.real).then_some(()).ok_or(Halt::Diverged)?
                 }
-                Entry::Turn(earlier) => {
+                RecordedEntry::Turn(earlier) => {
                     self.begin_turn(earlier);
                     self.finish_turn(interrupt)?;
                     self.offer_snapshot(usable.is_none() && Some(earlier) == last_call);

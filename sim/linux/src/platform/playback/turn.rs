@@ -71,7 +71,7 @@ impl Arrival {
 }
 
 /// The outcome of one movement.
-enum Movement {
+enum MovementOutcome {
     Arrived(Arrival),
     Trapped(Trap),
 }
@@ -131,7 +131,7 @@ impl ActiveTurn<'_> {
             };
 
             match movement {
-                Movement::Arrived(arrival) if arrival.first_of(triggers).is_none() => {
+                MovementOutcome::Arrived(arrival) if arrival.first_of(triggers).is_none() => {
                     self.check_interrupt(arrival.instruction)?;
                 }
                 movement => return self.conclude(movement),
@@ -140,10 +140,10 @@ impl ActiveTurn<'_> {
     }
 
     /// Ends the turn at a trap, which must be the recorded one.
-    fn conclude(&mut self, movement: Movement) -> Result<Option<Arrival>, Halt> {
+    fn conclude(&mut self, movement: MovementOutcome) -> Result<Option<Arrival>, Halt> {
         let trap = match movement {
-            Movement::Arrived(arrival) => return Ok(Some(arrival)),
-            Movement::Trapped(trap) => trap,
+            MovementOutcome::Arrived(arrival) => return Ok(Some(arrival)),
+            MovementOutcome::Trapped(trap) => trap,
         };
 
         apply_all(self.live.thread, &self.state.removals);
@@ -174,10 +174,14 @@ impl ActiveTurn<'_> {
     }
 
     /// Runs the instruction at which the thread is, with the watchpoints among some triggers.
-    fn step_once(&mut self, before: Registers, triggers: &[Trigger]) -> Result<Movement, Halt> {
+    fn step_once(
+        &mut self,
+        before: Registers,
+        triggers: &[Trigger],
+    ) -> Result<MovementOutcome, Halt> {
         let thread = self.live.thread;
         if self.recorded.spin.as_ref().is_some_and(|spin| spin.is_reached(thread, before)) {
-            return Ok(Movement::Trapped(Trap::Spin { instruction: self.live.stop_here() }));
+            return Ok(MovementOutcome::Trapped(Trap::Spin { instruction: self.live.stop_here() }));
         }
 
         let address = before.rip;
@@ -200,7 +204,7 @@ impl ActiveTurn<'_> {
         &mut self,
         before: Registers,
         watchpoints: &[Trigger],
-    ) -> Result<Movement, Halt> {
+    ) -> Result<MovementOutcome, Halt> {
         let thread = self.live.thread;
         let armed = self.arm(watchpoints)?;
         let movement = loop {
@@ -208,20 +212,23 @@ impl ActiveTurn<'_> {
                 // The end of a call stops the thread too, before its next instruction.
                 Ok(after) if after.rip == before.rip && thread.signal_code() != TRAP_TRACE => {}
                 Ok(after) => {
-                    break Movement::Arrived(Arrival {
+                    break MovementOutcome::Arrived(Arrival {
                         instruction: after.rip,
                         watches: armed.fired(),
                     });
                 }
                 Err(stop) => {
                     if let Some(trap) = self.live.trap_at(stop, &self.recorded.resumption) {
-                        break Movement::Trapped(trap);
+                        break MovementOutcome::Trapped(trap);
                     }
 
                     // The supervisor has emulated the instruction, or has discarded a signal.
                     let instruction = thread.registers().rip;
                     if instruction != before.rip {
-                        break Movement::Arrived(Arrival { instruction, watches: Vec::new() });
+                        break MovementOutcome::Arrived(Arrival {
+                            instruction,
+                            watches: Vec::new(),
+                        });
                     }
                 }
             }
@@ -240,14 +247,17 @@ impl ActiveTurn<'_> {
         next: u64,
         watchpoints: &[Trigger],
         mut fired: Vec<Watch>,
-    ) -> Result<Movement, Halt> {
+    ) -> Result<MovementOutcome, Halt> {
         let triggers = [watchpoints, &[Trigger::Breakpoint(next)]].concat();
         loop {
             match self.run_to_stop(&triggers)? {
-                Movement::Arrived(Arrival { instruction, watches }) => {
+                MovementOutcome::Arrived(Arrival { instruction, watches }) => {
                     fired.extend(watches);
                     if instruction == next {
-                        return Ok(Movement::Arrived(Arrival { instruction, watches: fired }));
+                        return Ok(MovementOutcome::Arrived(Arrival {
+                            instruction,
+                            watches: fired,
+                        }));
                     }
                 }
                 trapped => return Ok(trapped),
@@ -256,9 +266,9 @@ impl ActiveTurn<'_> {
     }
 
     /// Runs freely up to a trigger. The thread must not be at a breakpoint.
-    fn run(&mut self, triggers: &[Trigger]) -> Result<Movement, Halt> {
+    fn run(&mut self, triggers: &[Trigger]) -> Result<MovementOutcome, Halt> {
         let arrival = match self.run_to_stop(triggers)? {
-            Movement::Arrived(arrival) => arrival,
+            MovementOutcome::Arrived(arrival) => arrival,
             trapped => return Ok(trapped),
         };
 
@@ -277,10 +287,10 @@ impl ActiveTurn<'_> {
                 arrival.watches,
             );
         }
-        Ok(Movement::Arrived(arrival))
+        Ok(MovementOutcome::Arrived(arrival))
     }
 
-    fn run_to_stop(&mut self, triggers: &[Trigger]) -> Result<Movement, Halt> {
+    fn run_to_stop(&mut self, triggers: &[Trigger]) -> Result<MovementOutcome, Halt> {
         let thread = self.live.thread;
         let armed = self.arm(triggers)?;
         let movement = loop {
@@ -288,9 +298,9 @@ impl ActiveTurn<'_> {
             if stop == Stop::Signal(TICK) {
                 self.check_interrupt(thread.registers().rip)?;
             } else if let Some(arrival) = self.arrival_at(stop, triggers, &armed) {
-                break Movement::Arrived(arrival);
+                break MovementOutcome::Arrived(arrival);
             } else if let Some(trap) = self.live.trap_at(stop, &self.recorded.resumption) {
-                break Movement::Trapped(trap);
+                break MovementOutcome::Trapped(trap);
             }
         };
         armed.remove();

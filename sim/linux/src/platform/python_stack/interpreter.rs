@@ -5,7 +5,7 @@ use std::iter::successors;
 use zerocopy::{FromBytes, IntoBytes};
 
 use super::{
-    layout::{Layout, Position},
+    layout::{PositionFormat, PythonLayout},
     line_table::{
         UNIT_BYTES, {self},
     },
@@ -35,14 +35,14 @@ const IS_ASCII: u32 = 1 << 4;
 const POINTER_BYTES: u64 = 8;
 
 /// CPython in a stopped process.
-pub(super) struct Interpreter {
+pub(super) struct PythonInterpreter {
     pub(super) memory: RealThread,
     /// The address of `_PyRuntime`.
     pub(super) runtime: u64,
-    pub(super) layout: Layout,
+    pub(super) layout: PythonLayout,
 }
 
-impl Interpreter {
+impl PythonInterpreter {
     /// Returns the frames of the thread with this POSIX id, from the innermost.
     pub(super) fn frames(&self, id: u64) -> Vec<Frame> {
         let layout = &self.layout;
@@ -103,12 +103,12 @@ impl Interpreter {
         let past =
             |start: u64| Some(self.pointer(frame, layout.frame_position)?.saturating_sub(start));
         let distance = match layout.position {
-            Position::Bytes => line_table::in_lnotab(&table, index()?),
-            Position::Units => line_table::in_ranges(&table, index()? * UNIT_BYTES),
-            Position::Pointer { code_bytecodes } => {
+            PositionFormat::Bytes => line_table::in_lnotab(&table, index()?),
+            PositionFormat::Units => line_table::in_ranges(&table, index()? * UNIT_BYTES),
+            PositionFormat::Pointer { code_bytecodes } => {
                 line_table::in_locations(&table, past(code.wrapping_add(code_bytecodes))?)?
             }
-            Position::PointerToCopy { code_copies, frame_copy } => {
+            PositionFormat::PointerToCopy { code_copies, frame_copy } => {
                 let copies = self.pointer(code, code_copies)?;
                 let copy = u64::from(self.field::<u32>(frame, frame_copy)?);
                 let start = self.pointer(copies, (1 + copy) * POINTER_BYTES)?;
@@ -122,7 +122,7 @@ impl Interpreter {
 }
 
 /// Objects.
-impl Interpreter {
+impl PythonInterpreter {
     fn field<T: FromBytes + IntoBytes>(&self, base: u64, offset: u64) -> Option<T> {
         self.memory.read_value(base.checked_add(offset)?).ok()
     }

@@ -8,7 +8,7 @@ const COOKIE: u64 = u64::from_le_bytes(*b"xdebugpy");
 
 /// Each field is named after the structure that has it.
 #[derive(Clone, Copy)]
-pub(super) struct Layout {
+pub(super) struct PythonLayout {
     pub(super) runtime_interpreters: u64,
     pub(super) interpreter_next: u64,
     pub(super) interpreter_threads: u64,
@@ -22,7 +22,7 @@ pub(super) struct Layout {
     /// Since 3.12, a frame's owner shows whether it only marks an entry from C.
     pub(super) frame_owner: Option<u64>,
     pub(super) frame_position: u64,
-    pub(super) position: Position,
+    pub(super) position: PositionFormat,
     pub(super) code_file: u64,
     pub(super) code_name: u64,
     pub(super) code_first_line: u64,
@@ -32,7 +32,7 @@ pub(super) struct Layout {
 
 /// The form of a frame's position in its code. Each comes with its own [table of lines](super::line_table).
 #[derive(Clone, Copy)]
-pub(super) enum Position {
+pub(super) enum PositionFormat {
     /// 3.9 has a number of bytes.
     Bytes,
     /// 3.10 has a number of code units.
@@ -59,7 +59,7 @@ pub(super) struct Objects {
     pub(super) wide_header_bytes: u64,
 }
 
-const V3_9: Layout = Layout {
+const V3_9: PythonLayout = PythonLayout {
     runtime_interpreters: 32,
     interpreter_next: 0,
     interpreter_threads: 8,
@@ -71,7 +71,7 @@ const V3_9: Layout = Layout {
     frame_code: 32,
     frame_owner: None,
     frame_position: 104,
-    position: Position::Bytes,
+    position: PositionFormat::Bytes,
     code_file: 104,
     code_name: 112,
     code_first_line: 40,
@@ -89,9 +89,10 @@ const V3_9: Layout = Layout {
     },
 };
 
-const V3_10: Layout = Layout { frame_position: 96, position: Position::Units, ..V3_9 };
+const V3_10: PythonLayout =
+    PythonLayout { frame_position: 96, position: PositionFormat::Units, ..V3_9 };
 
-const V3_11: Layout = Layout {
+const V3_11: PythonLayout = PythonLayout {
     runtime_interpreters: 40,
     interpreter_threads: 16,
     thread_id: 152,
@@ -99,7 +100,7 @@ const V3_11: Layout = Layout {
     cframe_frame: Some(8),
     frame_previous: 48,
     frame_position: 56,
-    position: Position::Pointer { code_bytecodes: 184 },
+    position: PositionFormat::Pointer { code_bytecodes: 184 },
     code_file: 112,
     code_name: 120,
     code_first_line: 72,
@@ -107,14 +108,14 @@ const V3_11: Layout = Layout {
     ..V3_10
 };
 
-const V3_12: Layout = Layout {
+const V3_12: PythonLayout = PythonLayout {
     interpreter_threads: 72,
     thread_id: 136,
     cframe_frame: Some(0),
     frame_previous: 8,
     frame_code: 0,
     frame_owner: Some(70),
-    position: Position::Pointer { code_bytecodes: 192 },
+    position: PositionFormat::Pointer { code_bytecodes: 192 },
     code_first_line: 68,
     objects: Objects { ascii_data: 40, wide_header_bytes: 16, ..V3_11.objects },
     ..V3_11
@@ -155,7 +156,7 @@ const PARTS_3_14: Parts = Parts {
     has_copies: true,
 };
 
-impl Layout {
+impl PythonLayout {
     /// Returns that of a minor version, if it is known. `word` reads at an offset of `_PyRuntime`.
     pub(super) fn of(minor: u8, word: impl Fn(u64) -> Option<u64>) -> Option<Self> {
         match minor {
@@ -178,12 +179,12 @@ impl Layout {
         let is_free_threaded = word(16)? != 0;
         let has_copies = is_free_threaded && parts.has_copies;
         let position = if has_copies {
-            Position::PointerToCopy {
+            PositionFormat::PointerToCopy {
                 code_copies: word(parts.code + 80)?,
                 frame_copy: word(parts.frame + 56)?,
             }
         } else {
-            Position::Pointer { code_bytecodes: word(parts.code + 72)? }
+            PositionFormat::Pointer { code_bytecodes: word(parts.code + 72)? }
         };
 
         Some(Self {

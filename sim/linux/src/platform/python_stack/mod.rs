@@ -15,7 +15,7 @@ use std::fs::File;
 
 use object::ReadCache;
 
-use self::{interpreter::Interpreter, layout::Layout, origin::is_standard_library};
+use self::{interpreter::PythonInterpreter, layout::PythonLayout, origin::is_standard_library};
 use super::{
     backtrace::{ProcessFiles, Unwinder},
     code_map::CodeMapping,
@@ -59,7 +59,7 @@ fn interpreter_in(
     real: &Processes,
     memory: RealThread,
     mapping: &CodeMapping,
-) -> Option<Interpreter> {
+) -> Option<PythonInterpreter> {
     let file = mapping.file.as_ref()?;
     let load = || PythonExports::of(&ReadCache::new(File::open(&file.path).ok()?));
     let key = (file.path.clone(), file.name.clone());
@@ -79,6 +79,7 @@ fn interpreter_in(
         }
     };
     let runtime = bias.wrapping_add(exports.runtime);
-    let layout = Layout::of(minor, |offset| memory.read_value(runtime.wrapping_add(offset)).ok())?;
-    Some(Interpreter { memory, runtime, layout })
+    let layout =
+        PythonLayout::of(minor, |offset| memory.read_value(runtime.wrapping_add(offset)).ok())?;
+    Some(PythonInterpreter { memory, runtime, layout })
 }

@@ -11,7 +11,7 @@ use syscalls::Sysno;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    event_order::{Delay, Event},
+    event_order::{LoopEvent, OpenStall},
     state::Explanation,
 };
 use crate::{
@@ -31,13 +31,13 @@ use crate::{
 };
 
 /// The addresses of an internet socket.
-struct Endpoint {
+struct SocketAddresses {
     local: SocketAddr,
     peer: Option<SocketAddr>,
     is_stream: bool,
 }
 
-impl Endpoint {
+impl SocketAddresses {
     fn of(description: &Description) -> Option<Self> {
         let socket = description.downcast::<Socket>()?;
         let Address::Internet(local) = socket.transport.local_address() else { return None };
@@ -53,22 +53,22 @@ impl Endpoint {
 }
 
 /// Names the event of one of an epoll's members, or its next input if it has none.
-fn event_of(member: &Member, members: &[Member]) -> Event {
+fn event_of(member: &Member, members: &[Member]) -> LoopEvent {
     let Member { fd, description, events } = member;
-    if let Some(endpoint) = Endpoint::of(description) {
-        Event::Network(describe_traffic(&endpoint, member, members))
+    if let Some(endpoint) = SocketAddresses::of(description) {
+        LoopEvent::Network(describe_traffic(&endpoint, member, members))
     } else if description.downcast::<EventFd>().is_some() {
-        Event::WakeUp(None)
+        LoopEvent::WakeUp(None)
     } else if description.downcast::<TimerFd>().is_some() {
-        Event::Local(format!("the timer of descriptor {} fires", fd.0))
+        LoopEvent::Local(format!("the timer of descriptor {} fires", fd.0))
     } else if *events == EpollFlags::EPOLLOUT {
-        Event::Local(format!("descriptor {} is ready for output", fd.0))
+        LoopEvent::Local(format!("descriptor {} is ready for output", fd.0))
     } else {
-        Event::Local(format!("input on descriptor {} arrives", fd.0))
+        LoopEvent::Local(format!("input on descriptor {} arrives", fd.0))
     }
 }
 
-fn describe_traffic(endpoint: &Endpoint, member: &Member, members: &[Member]) -> String {
+fn describe_traffic(endpoint: &SocketAddresses, member: &Member, members: &[Member]) -> String {
     let Member { description, events, .. } = member;
     let peer = match endpoint.peer {
         _ if !endpoint.is_stream => return format!("a datagram for {} arrives", endpoint.local),
@@ -91,7 +91,7 @@ fn describe_traffic(endpoint: &Endpoint, member: &Member, members: &[Member]) ->
 }
 
 /// Returns the event of the first member that is ready.
-fn ready_input(members: &[Member]) -> Option<Event> {
+fn ready_input(members: &[Member]) -> Option<LoopEvent> {
     members.iter().find(|member| !member.events.is_empty()).map(|member| event_of(member, members))
 }
 
@@ -107,9 +107,10 @@ impl Explanation {
         self.report_with_guess(kernel, id);
 
         let precedes_wait = matches!(place, Place::Call(name) if name == Sysno::epoll_ctl.name());
-        self.event_order
-            .delays
-            .insert(id, Delay { process, uptimes: now..=now + length, precedes_wait, early: None });
+        self.event_order.delays.insert(
+            id,
+            OpenStall { process, uptimes: now..=now + length, precedes_wait, early: None },
+        );
     }
 
     /// Notes an attempt of the current thread to wait on an epoll, before that takes its events.
@@ -153,7 +154,7 @@ impl Explanation {
         } else if kernel.progress().deadline.is_some_and(|deadline| deadline <= now)
             && let Some(timer) = own.timer.take()
         {
-            self.deliver_event(kernel, id, &Event::Timeout(timer.length_ms));
+            self.deliver_event(kernel, id, &LoopEvent::Timeout(timer.length_ms));
         }
     }
 
@@ -161,7 +162,8 @@ impl Explanation {
     pub(crate) fn end_loop(&mut self, kernel: &mut Kernel, id: Id) {
         self.event_order.begin_iteration(id, kernel.clock.now(), None);
 
-        let is_own = |delay: &Delay| delay.early.as_ref().is_some_and(|(thread, _)| *thread == id);
+        let is_own =
+            |delay: &OpenStall| delay.early.as_ref().is_some_and(|(thread, _)| *thread == id);
         let own = self.event_order.delays.iter().filter(|(_, delay)| is_own(delay));
         for stalled in own.map(|(stalled, _)| *stalled).collect::<Vec<_>>() {
             self.report_with_guess(kernel, stalled);
@@ -169,7 +171,7 @@ impl Explanation {
     }
 
     /// Offers an event of a loop to each stall, as its early or its late one.
-    fn deliver_event(&mut self, kernel: &mut Kernel, id: Id, event: &Event) {
+    fn deliver_event(&mut self, kernel: &mut Kernel, id: Id, event: &LoopEvent) {
         let now = kernel.clock.now();
 
         let mut complete = Vec::new();
@@ -200,7 +202,7 @@ impl Explanation {
     }
 
     /// Returns the input that a stalled thread most likely owes to the loop of its early event.
-    fn awaited_input(&self, kernel: &Kernel, stalled: Id) -> Option<Event> {
+    fn awaited_input(&self, kernel: &Kernel, stalled: Id) -> Option<LoopEvent> {
         let order = &self.event_order;
         let delay = order.delays.get(&stalled)?;
         let (thread, _) = delay.early.as_ref()?;
@@ -210,11 +212,12 @@ impl Explanation {
 
         // A connection leads to the stalled process if that has its other end, or the listener that will accept it.
         let descriptors = &kernel.threads.find_process(delay.process)?.descriptors;
-        let endpoints =
-            descriptors.iter().filter_map(|(_, descriptor)| Endpoint::of(&descriptor.description));
+        let endpoints = descriptors
+            .iter()
+            .filter_map(|(_, descriptor)| SocketAddresses::of(&descriptor.description));
         let ports = Vec::from_iter(endpoints.map(|endpoint| endpoint.local.port()));
         let leads_there = |member: &&Member| {
-            Endpoint::of(&member.description).is_some_and(|endpoint| {
+            SocketAddresses::of(&member.description).is_some_and(|endpoint| {
                 !endpoint.is_accepted(&members)
                     && endpoint.peer.is_some_and(|peer| ports.contains(&peer.port()))
             })
@@ -224,25 +227,27 @@ impl Explanation {
         if stalled == *thread {
             ready_input(&members).or(reply)
         } else if delay.process == *thread {
-            Some(Event::WakeUp(None))
+            Some(LoopEvent::WakeUp(None))
         } else {
             let clause = format!("the output or the exit of process {} arrives", delay.process);
-            reply.or(Some(Event::Local(clause)))
+            reply.or(Some(LoopEvent::Local(clause)))
         }
     }
 
     /// Ends the delay of a thread, and reports its two events if it has both.
-    fn report_order(&mut self, kernel: &mut Kernel, stalled: Id, late: Option<Event>) {
+    fn report_order(&mut self, kernel: &mut Kernel, stalled: Id, late: Option<LoopEvent>) {
         let delay = self.event_order.delays.remove(&stalled);
-        let Some(Delay { process, early: Some((thread, early)), .. }) = delay else { return };
+        let Some(OpenStall { process, early: Some((thread, early)), .. }) = delay else { return };
         let is_opaque = self.event_order.loops.get(&thread).is_some_and(|own| own.is_opaque);
 
         let late = match late {
             None => return,
             // Within one process, frames say more than a wake-up.
-            Some(Event::WakeUp(_) | Event::Local(_)) if process == thread && !is_opaque => return,
-            Some(Event::WakeUp(_)) if process == thread && stalled != thread => {
-                Event::WakeUp(Some(stalled))
+            Some(LoopEvent::WakeUp(_) | LoopEvent::Local(_)) if process == thread && !is_opaque => {
+                return;
+            }
+            Some(LoopEvent::WakeUp(_)) if process == thread && stalled != thread => {
+                LoopEvent::WakeUp(Some(stalled))
             }
             Some(late) => late,
         };

@@ -19,7 +19,7 @@ const MILLISECOND_NS: u64 = 1_000_000;
 const ROUNDING_NS: u64 = 2 * MILLISECOND_NS;
 
 #[derive(Clone, PartialEq)]
-pub(crate) enum Event {
+pub(crate) enum LoopEvent {
     /// A wait has timed out. The length is in milliseconds, from the first wait for that timer.
     Timeout(u64),
     /// The loop has stalled beyond the deadline of a timer with this length.
@@ -34,13 +34,13 @@ pub(crate) enum Event {
     Local(String),
 }
 
-impl Event {
+impl LoopEvent {
     pub(crate) fn is_timer(&self) -> bool {
         matches!(self, Self::Timeout(_) | Self::DueTimer(_) | Self::UnseenTimer)
     }
 }
 
-impl fmt::Display for Event {
+impl fmt::Display for LoopEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Timeout(length) => write!(f, "a timer of {length} ms fires"),
@@ -53,13 +53,13 @@ impl fmt::Display for Event {
     }
 }
 
-pub(crate) struct Timer {
+pub(crate) struct LoopTimer {
     pub(crate) length_ms: u64,
     /// The uptimes at which it may be due. A loop may have computed its timeout before a stall, or after that.
     deadlines: RangeInclusive<u64>,
 }
 
-impl Timer {
+impl LoopTimer {
     /// Returns the timer of a wait that begins now. The loop has stalled for some time since its previous one.
     fn new(now: u64, timeout: u64, stalled: u64) -> Self {
         let deadline = now.saturating_add(timeout);
@@ -86,7 +86,7 @@ pub(crate) struct EventLoop {
     pub(crate) epoll: Weak<Description>,
     /// Whether its stack has no frames, as in JavaScript. Its events are then all that a report can name, so even vague ones count.
     pub(crate) is_opaque: bool,
-    pub(crate) timer: Option<Timer>,
+    pub(crate) timer: Option<LoopTimer>,
     /// The uptime at which it was last in a wait.
     pub(crate) latest_attempt: u64,
     /// The thread whose stall has last held it up between two waits: its own, or one for which it has waited in another way.
@@ -102,12 +102,13 @@ impl EventLoop {
         now: u64,
         timeout: Option<u64>,
         stall: Option<&RangeInclusive<u64>>,
-    ) -> Option<Event> {
+    ) -> Option<LoopEvent> {
         let stalled = std::mem::take(&mut self.stalled);
-        let next =
-            timeout.filter(|timeout| *timeout > 0).map(|timeout| Timer::new(now, timeout, stalled));
+        let next = timeout
+            .filter(|timeout| *timeout > 0)
+            .map(|timeout| LoopTimer::new(now, timeout, stalled));
 
-        let is_same = |(timer, next): (&Timer, &Timer)| timer.may_continue_as(next);
+        let is_same = |(timer, next): (&LoopTimer, &LoopTimer)| timer.may_continue_as(next);
         let mut due = None;
         if !self.timer.as_ref().zip(next.as_ref()).is_some_and(is_same) {
             due = self.timer.take_if(|timer| timer.may_be_due(now));
@@ -124,28 +125,28 @@ impl EventLoop {
 
         let due =
             due.filter(|timer| stall.is_some_and(|stall| stall.contains(timer.deadlines.start())));
-        due.map(|timer| Event::DueTimer(timer.length_ms))
-            .or(may_have_unseen.then_some(Event::UnseenTimer))
+        due.map(|timer| LoopEvent::DueTimer(timer.length_ms))
+            .or(may_have_unseen.then_some(LoopEvent::UnseenTimer))
     }
 }
 
 /// A stall whose two events have not been reported.
-pub(crate) struct Delay {
+pub(crate) struct OpenStall {
     pub(crate) process: Id,
     pub(crate) uptimes: RangeInclusive<u64>,
     /// Whether the thread was registering descriptors, which a loop does after it has computed its timeout.
     pub(crate) precedes_wait: bool,
     /// The thread of a loop, and its early event.
-    pub(crate) early: Option<(Id, Event)>,
+    pub(crate) early: Option<(Id, LoopEvent)>,
 }
 
-impl Delay {
+impl OpenStall {
     fn length(&self) -> u64 {
         self.uptimes.end() - self.uptimes.start()
     }
 
     /// Offers an early event. The input that follows a timer is mostly its effect, and so does not replace it.
-    pub(crate) fn offer(&mut self, thread: Id, event: &Event) {
+    pub(crate) fn offer(&mut self, thread: Id, event: &LoopEvent) {
         let has_timer = self.early.as_ref().is_some_and(|(_, early)| early.is_timer());
         if !has_timer || event.is_timer() {
             self.early = Some((thread, event.clone()));
@@ -157,7 +158,7 @@ impl Delay {
 #[derive(Default)]
 pub(crate) struct EventOrder {
     pub(crate) loops: BTreeMap<Id, EventLoop>,
-    pub(crate) delays: BTreeMap<Id, Delay>,
+    pub(crate) delays: BTreeMap<Id, OpenStall>,
     /// The epolls on which a thread other than the main one has waited, by the numbers of their descriptions.
     pub(crate) shared_epolls: BTreeSet<u64>,
 }
@@ -167,7 +168,7 @@ impl EventOrder {
     pub(crate) fn begin_iteration(&mut self, id: Id, now: u64, timeout: Option<u64>) {
         let Some(own) = self.loops.get_mut(&id) else { return };
 
-        let is_between_waits = |delay: &Delay| {
+        let is_between_waits = |delay: &OpenStall| {
             delay.process == id
                 && own.latest_attempt <= *delay.uptimes.start()
                 && *delay.uptimes.end() <= now

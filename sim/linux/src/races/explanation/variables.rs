@@ -11,7 +11,7 @@ const RESERVED: &str = "False None True and as assert async await boolean break 
 
 /// The use of a name on a line, from the weakest sign of a race.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Usage {
+pub(crate) enum NameUse {
     /// It is the name of a function or a method.
     Call,
     Read,
@@ -43,7 +43,7 @@ fn code_of(text: &str) -> String {
 }
 
 /// Classifies a name by the code that follows it.
-fn usage_before(rest: &str) -> Usage {
+fn usage_before(rest: &str) -> NameUse {
     // An element of a collection stands for the collection.
     let rest = match rest.strip_prefix('[').and_then(|inner| inner.split_once(']')) {
         Some((_, after)) => after,
@@ -54,21 +54,21 @@ fn usage_before(rest: &str) -> Usage {
 
     let is_assigned = after_operator.starts_with('=') && !after_operator.starts_with("==");
     if is_assigned || rest.starts_with("++") || rest.starts_with("--") {
-        Usage::Write
+        NameUse::Write
     } else if rest.starts_with('(') {
-        Usage::Call
+        NameUse::Call
     } else if rest
         .strip_prefix('.')
         .is_some_and(|method| method.trim_start_matches(is_word).starts_with('('))
     {
-        Usage::Receiver
+        NameUse::Receiver
     } else {
-        Usage::Read
+        NameUse::Read
     }
 }
 
 /// Returns the names on a line, each with its strongest use.
-pub(crate) fn names_in(text: &str) -> BTreeMap<String, Usage> {
+pub(crate) fn names_in(text: &str) -> BTreeMap<String, NameUse> {
     let code = code_of(text);
     let mut names = BTreeMap::new();
     let mut rest = code.as_str();
@@ -84,7 +84,7 @@ pub(crate) fn names_in(text: &str) -> BTreeMap<String, Usage> {
             && !is_keyword_argument
             && !name.starts_with(|letter: char| letter.is_numeric())
         {
-            let usage = names.entry(name.to_owned()).or_insert(Usage::Call);
+            let usage = names.entry(name.to_owned()).or_insert(NameUse::Call);
             *usage = usage_before(rest).max(*usage);
         }
     }
@@ -110,7 +110,7 @@ fn assigned_name(text: &str) -> Option<String> {
 /// The use of one name within a [`Window`].
 struct Variable {
     weight: u32,
-    strongest: Usage,
+    strongest: NameUse,
     /// Whether its first use assigns to the name itself.
     begins_assigned: bool,
     /// Whether it is then read, as the copy of a shared value is. Each thread has its own.
@@ -133,21 +133,21 @@ impl Window {
 
             variable.weight += weight;
             variable.strongest = usage.max(variable.strongest);
-            variable.is_temporary |= variable.begins_assigned && usage == Usage::Read;
+            variable.is_temporary |= variable.begins_assigned && usage == NameUse::Read;
         }
     }
 
     /// Returns how likely another thread's line is the other half of the race, and the name that shows that best.
     pub(crate) fn compare(&self, text: &str) -> Option<(u32, String)> {
-        let score = |(name, usage): (String, Usage)| {
+        let score = |(name, usage): (String, NameUse)| {
             let Variable { weight, strongest, is_temporary, .. } = *self.0.get(&name)?;
             let factor = match (usage, strongest) {
-                (Usage::Call, _) | (_, Usage::Call) => return None,
+                (NameUse::Call, _) | (_, NameUse::Call) => return None,
                 _ if is_temporary => 1,
-                (Usage::Write, _) => 4,
-                (Usage::Receiver, _) | (Usage::Read, Usage::Write) => 3,
-                (Usage::Read, Usage::Receiver) => 2,
-                (Usage::Read, Usage::Read) => 1,
+                (NameUse::Write, _) => 4,
+                (NameUse::Receiver, _) | (NameUse::Read, NameUse::Write) => 3,
+                (NameUse::Read, NameUse::Receiver) => 2,
+                (NameUse::Read, NameUse::Read) => 1,
             };
             Some((weight * factor, name))
         };
@@ -163,11 +163,11 @@ mod tests {
     fn names_have_their_uses_without_keywords_strings_or_comments() {
         let names = names_in(r#"self.free[key] += pool.take("a \" b", size == 3, end=0)  # c = 1"#);
         let expected = [
-            ("free", Usage::Write),
-            ("key", Usage::Read),
-            ("pool", Usage::Receiver),
-            ("size", Usage::Read),
-            ("take", Usage::Call),
+            ("free", NameUse::Write),
+            ("key", NameUse::Read),
+            ("pool", NameUse::Receiver),
+            ("size", NameUse::Read),
+            ("take", NameUse::Call),
         ];
         assert_eq!(names, expected.map(|(name, usage)| (name.to_owned(), usage)).into());
     }

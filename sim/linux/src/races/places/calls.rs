@@ -8,7 +8,7 @@ use crate::{
     },
     races::{
         stalling::thread_count,
-        stalls::{delays::Moment, listed::ThreadCount},
+        stalls::{delays::MomentKind, listed::ThreadCount},
         state::{Races, StallMode},
     },
     stacks::threads::Stacks,
@@ -35,9 +35,9 @@ impl Races {
         }
 
         let (name, moment) = match ended {
-            EndedCall::Start => (START.into(), Moment::Start),
+            EndedCall::Start => (START.into(), MomentKind::Start),
             EndedCall::Call { number, has_waited } => {
-                let moment = if has_waited { Moment::WakeUp } else { Moment::Call };
+                let moment = if has_waited { MomentKind::WakeUp } else { MomentKind::Call };
                 (Call { number, ..Call::default() }.name(), moment)
             }
         };
@@ -70,7 +70,7 @@ impl Races {
         kernel: &mut Kernel,
         counts: ThreadCount,
         name: String,
-        moment: Moment,
+        moment: MomentKind,
     ) -> Option<Stall> {
         self.enter_period(kernel);
         let now = kernel.clock.now();
@@ -88,13 +88,14 @@ impl Races {
             odds.strategy.has_call_stalls && !is_focused && !odds.has_exclusive_stall(now)
                 || !self.has_breakpoints
                 || !kernel.recorder.is_command();
-        let length_us = if moment == Moment::WakeUp && std::mem::take(&mut passes.awaits_handover) {
-            odds.draw_after_handover(now)
-        } else if is_wanted && !kernel.threads.is_alone() {
-            odds.draw_after_call(&kernel.threads.thread().tracee.call())?
-        } else {
-            return None;
-        };
+        let length_us =
+            if moment == MomentKind::WakeUp && std::mem::take(&mut passes.awaits_handover) {
+                odds.draw_after_handover(now)
+            } else if is_wanted && !kernel.threads.is_alone() {
+                odds.draw_after_call(&kernel.threads.thread().tracee.call())?
+            } else {
+                return None;
+            };
 
         Some(Stall {
             length_us,

@@ -36,7 +36,7 @@ const DRAWN_STALLS: u64 = 8;
 
 /// A kind of moment at which a thread can stall. Each is rarer than the next, and a likelier place for a real delay.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub(crate) enum Moment {
+pub(crate) enum MomentKind {
     Start,
     WakeUp,
     Call,
@@ -86,7 +86,7 @@ pub(crate) struct Delays {
     seed: u64,
     budget: Budget,
     /// Only the moments of this kind count, and those of the rarer kinds.
-    moment: Moment,
+    moment: MomentKind,
     /// The number of those that pass before the first stall.
     skipped: u64,
     length_us: u64,
@@ -106,12 +106,12 @@ impl Delays {
         let Moments { starts, wake_ups, calls, aim, .. } = delay.moments;
         let aim = aim.filter(|aim| *aim != Aim::Start || starts > 0);
         let (moment, count) = match (aim, choices.draw_below(8)) {
-            _ if has_instructions => (Moment::Instruction, DRAWN_STALLS),
-            (Some(Aim::Start), _) | (None, 0..3) if starts > 0 => (Moment::Start, starts),
+            _ if has_instructions => (MomentKind::Instruction, DRAWN_STALLS),
+            (Some(Aim::Start), _) | (None, 0..3) if starts > 0 => (MomentKind::Start, starts),
             (Some(Aim::WakeUp(_)), _) | (None, 0..6) if wake_ups > 0 => {
-                (Moment::WakeUp, starts.saturating_add(wake_ups))
+                (MomentKind::WakeUp, starts.saturating_add(wake_ups))
             }
-            _ => (Moment::Call, calls),
+            _ => (MomentKind::Call, calls),
         };
 
         // The count is only an estimate, so half of the seeds give each order of magnitude below it the same chance.
@@ -176,7 +176,7 @@ impl Delays {
     }
 
     /// Counts a moment of a thread. Returns the length of its stall in microseconds, if it gets one. For a hold that is the greatest.
-    pub(crate) fn pass(&mut self, thread: Id, moment: Moment, now: u64) -> Option<u64> {
+    pub(crate) fn pass(&mut self, thread: Id, moment: MomentKind, now: u64) -> Option<u64> {
         if now < self.paused_until {
             return Some((self.paused_until - now).div_ceil(1_000));
         }
@@ -184,7 +184,8 @@ impl Delays {
         let counts = match self.thread {
             Some(late) => late == thread,
             None => {
-                moment == self.moment || moment < self.moment && self.moment != Moment::Instruction
+                moment == self.moment
+                    || moment < self.moment && self.moment != MomentKind::Instruction
             }
         };
         let length_us = self.length_us.min(self.budget.available(now) / 1_000);
@@ -240,7 +241,7 @@ mod tests {
             };
             let mut delays = Delays::new(delay, false);
             let total_us: u64 = (0..10_000)
-                .filter_map(|minute| delays.pass(1, Moment::Start, minute * 60_000_000_000))
+                .filter_map(|minute| delays.pass(1, MomentKind::Start, minute * 60_000_000_000))
                 .sum();
             assert_eq!(total_us, 1_024_000);
         }

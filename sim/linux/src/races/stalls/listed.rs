@@ -2,12 +2,12 @@
 
 use crate::supervision::stall::{Occurrence, Place, Stall};
 
-struct Entry {
+struct ListedStall {
     stall: Stall,
     passes: u64,
 }
 
-impl Entry {
+impl ListedStall {
     fn awaits(&self, thread: ThreadCount) -> bool {
         !self.stall.is_at_line()
             && self.passes < self.stall.pass.last()
@@ -30,7 +30,7 @@ pub(crate) struct ThreadCount {
 }
 
 #[derive(Default)]
-pub(crate) struct ListedStalls(Vec<Entry>);
+pub(crate) struct ListedStalls(Vec<ListedStall>);
 
 impl ListedStalls {
     /// Adopts another list. The stalls that stay keep their counts.
@@ -41,7 +41,7 @@ impl ListedStalls {
 
         let entry = |stall: &Stall| {
             let earlier = self.0.iter().find(|entry| entry.stall == *stall);
-            Entry { stall: stall.clone(), passes: earlier.map_or(0, |entry| entry.passes) }
+            ListedStall { stall: stall.clone(), passes: earlier.map_or(0, |entry| entry.passes) }
         };
         self.0 = stalls.iter().map(entry).collect();
     }

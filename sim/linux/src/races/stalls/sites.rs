@@ -14,7 +14,7 @@ const SURVEY_NS: u64 = 45_000_000;
 const MAX_PASS: u64 = 2;
 
 /// The choice of an instruction.
-struct Target {
+struct InstructionChoice {
     seed: u32,
     length: Duration,
     choices: Choices,
@@ -26,7 +26,7 @@ struct Target {
     passes_left: u64,
 }
 
-impl Target {
+impl InstructionChoice {
     fn new(seed: u32, length: Duration) -> Self {
         let mut choices = Choices::new(seed.into());
         let passes_left = 1 + choices.draw_below(MAX_PASS);
@@ -38,7 +38,7 @@ impl Target {
 pub(crate) struct Sites {
     pub(crate) watches_calls: bool,
     calls: Vec<(u32, Duration)>,
-    target: Option<Target>,
+    target: Option<InstructionChoice>,
 }
 
 impl Sites {
@@ -49,8 +49,8 @@ impl Sites {
 
         let earlier = self.target.take();
         self.target = sites.instruction.map(|(seed, length)| match earlier {
-            Some(earlier) if earlier.seed == seed => Target { length, ..earlier },
-            _ => Target::new(seed, length),
+            Some(earlier) if earlier.seed == seed => InstructionChoice { length, ..earlier },
+            _ => InstructionChoice::new(seed, length),
         });
     }
 

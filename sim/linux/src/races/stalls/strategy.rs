@@ -62,7 +62,7 @@ const COUPLINGS: [Coupling; 4] = [
 
 /// The places that stall at every pass, once they have stalled. That reaches a window which only one of many passes can exploit.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Repetition {
+enum RepeatedPlaces {
     Nowhere,
     AtLines,
     Everywhere,
@@ -72,7 +72,7 @@ enum Repetition {
 pub(crate) struct Strategy {
     pub(super) density: Density,
     coupling: Coupling,
-    repetition: Repetition,
+    repetition: RepeatedPlaces,
     /// The number of doublings of the points that it arms.
     sample_doublings: u64,
     /// Whether it arms the runtime's code too.
@@ -110,9 +110,9 @@ impl Strategy {
         // many single passes, whereas one of Python or Java must cover several at once.
         let mut further = Choices::new(seed.rotate_left(32) ^ 1);
         let repetition = match further.draw_below(16) {
-            0 => Repetition::Everywhere,
-            1..8 => Repetition::AtLines,
-            _ => Repetition::Nowhere,
+            0 => RepeatedPlaces::Everywhere,
+            1..8 => RepeatedPlaces::AtLines,
+            _ => RepeatedPlaces::Nowhere,
         };
         let has_dependencies = further.draw_below(4) != 0;
 
@@ -161,10 +161,10 @@ impl Strategy {
 
     pub(super) fn repeats_at(&self, kind: PlaceKind) -> bool {
         match kind {
-            PlaceKind::Line => self.repetition != Repetition::Nowhere,
+            PlaceKind::Line => self.repetition != RepeatedPlaces::Nowhere,
             // All code passes the same dispatches, and the same returns of an interpreter.
             PlaceKind::Point(PointKind::Dispatch) | PlaceKind::Generated => false,
-            PlaceKind::Point(_) => self.repetition == Repetition::Everywhere,
+            PlaceKind::Point(_) => self.repetition == RepeatedPlaces::Everywhere,
         }
     }
 

@@ -9,13 +9,13 @@ use std::{
     ops::Range,
 };
 
-use super::jdwp::{Command, Location, MethodId};
+use super::jdwp::{CodeLocation, Command, MethodId};
 
 /// The passes after which a sentinel is reported. They make no system call, and together cost as much as a few reports.
 const SENTINEL_PASSES: u32 = 1_000;
 
 #[derive(Default)]
-struct Breakpoint {
+struct LineBreakpoint {
     /// The agent's number for it, once that has replied.
     request: Option<u32>,
     passes: u64,
@@ -25,42 +25,42 @@ struct Breakpoint {
 }
 
 #[derive(Default)]
-pub(super) struct Breakpoints {
+pub(super) struct LineBreakpoints {
     /// A location has at most one, because a second would make each pass two events.
-    armed: BTreeMap<Location, Breakpoint>,
+    armed: BTreeMap<CodeLocation, LineBreakpoint>,
     /// The places that a renewal may arm again.
-    pub(super) spent: BTreeSet<Location>,
+    pub(super) spent: BTreeSet<CodeLocation>,
 }
 
-fn all_of(method: MethodId) -> Range<Location> {
-    Location { method, offset: 0 }..Location { method, offset: u64::MAX }
+fn all_of(method: MethodId) -> Range<CodeLocation> {
+    CodeLocation { method, offset: 0 }..CodeLocation { method, offset: u64::MAX }
 }
 
-impl Breakpoints {
-    pub(super) fn arm(&mut self, location: Location) -> Vec<Command> {
+impl LineBreakpoints {
+    pub(super) fn arm(&mut self, location: CodeLocation) -> Vec<Command> {
         if self.armed.get(&location).is_some_and(|breakpoint| !breakpoint.is_sentinel) {
             return Vec::new();
         }
 
         let mut commands = Vec::from_iter(self.remove(location));
         self.spent.remove(&location);
-        self.armed.insert(location, Breakpoint::default());
+        self.armed.insert(location, LineBreakpoint::default());
         commands.push(Command::SetBreakpoint { location, only_pass: None });
         commands
     }
 
-    pub(super) fn confirm(&mut self, location: Location, request: u32) {
+    pub(super) fn confirm(&mut self, location: CodeLocation, request: u32) {
         if let Some(breakpoint) = self.armed.get_mut(&location) {
             breakpoint.request = Some(request);
         }
     }
 
-    pub(super) fn remove(&mut self, location: Location) -> Option<Command> {
+    pub(super) fn remove(&mut self, location: CodeLocation) -> Option<Command> {
         self.armed.remove(&location)?.request.map(Command::ClearBreakpoint)
     }
 
     /// Counts the pass of a place, which spends it if that is its last.
-    pub(super) fn pass(&mut self, location: Location, max_passes: u64) -> Vec<Command> {
+    pub(super) fn pass(&mut self, location: CodeLocation, max_passes: u64) -> Vec<Command> {
         // Another thread's pass may have spent it meanwhile.
         let Some(breakpoint) = self.armed.get_mut(&location) else { return Vec::new() };
         breakpoint.passes += 1;
@@ -80,7 +80,10 @@ impl Breakpoints {
 
         let others = Vec::from_iter(self.armed.range(all_of(location.method)));
         if !others.is_empty() && others.iter().all(|(_, other)| !other.is_sentinel) {
-            self.armed.insert(location, Breakpoint { is_sentinel: true, ..Breakpoint::default() });
+            self.armed.insert(
+                location,
+                LineBreakpoint { is_sentinel: true, ..LineBreakpoint::default() },
+            );
             commands.push(Command::SetBreakpoint { location, only_pass: Some(SENTINEL_PASSES) });
         }
         commands
@@ -95,8 +98,8 @@ mod tests {
     #[test]
     fn sentinel_clears_the_unreached_places_of_a_hot_method() {
         let method = Reader(&[0; 25]).location().unwrap().method;
-        let [hot, outer, unreached] = [0, 5, 9].map(|offset| Location { method, offset });
-        let mut breakpoints = Breakpoints::default();
+        let [hot, outer, unreached] = [0, 5, 9].map(|offset| CodeLocation { method, offset });
+        let mut breakpoints = LineBreakpoints::default();
         for (location, request) in [(hot, 1), (outer, 2), (unreached, 3)] {
             breakpoints.arm(location);
             breakpoints.confirm(location, request);

@@ -13,7 +13,7 @@ const WIDE: u8 = 0xc4;
 
 /// The ways in which an instruction can interact with other threads.
 #[derive(Clone, Copy, PartialEq)]
-enum Effect {
+enum Interaction {
     Load,
     Store,
     /// A call, or the entry of a monitor.
@@ -21,13 +21,13 @@ enum Effect {
     Branch,
 }
 
-fn effect_of(opcode: u8) -> Option<Effect> {
+fn effect_of(opcode: u8) -> Option<Interaction> {
     match opcode {
-        0x2e..=0x35 | 0xb2 | 0xb4 => Some(Effect::Load),
+        0x2e..=0x35 | 0xb2 | 0xb4 => Some(Interaction::Load),
         // This omits the store to an array of booleans, with which coverage tools mark each line.
-        0x4f..=0x53 | 0x55 | 0x56 | 0xb3 | 0xb5 => Some(Effect::Store),
-        0xb6..=0xb9 | 0xc2 => Some(Effect::Call),
-        0x99..=0xa6 | 0xc6 | 0xc7 => Some(Effect::Branch),
+        0x4f..=0x53 | 0x55 | 0x56 | 0xb3 | 0xb5 => Some(Interaction::Store),
+        0xb6..=0xb9 | 0xc2 => Some(Interaction::Call),
+        0x99..=0xa6 | 0xc6 | 0xc7 => Some(Interaction::Branch),
         _ => None,
     }
 }
@@ -56,7 +56,7 @@ fn length_at(code: &[u8], offset: usize) -> Option<usize> {
 }
 
 /// Returns the instructions that have an effect, by their offsets.
-fn effects(code: &[u8]) -> Vec<(u64, Effect)> {
+fn effects(code: &[u8]) -> Vec<(u64, Interaction)> {
     let mut effects = Vec::new();
     let mut offset = 0;
     while let Some(length) = length_at(code, offset) {
@@ -68,12 +68,14 @@ fn effects(code: &[u8]) -> Vec<(u64, Effect)> {
 
 /// Returns the last store or call of a line, if it may depend on what the line has read before. So `count++` and
 /// `map.put(key, map.get(key) + 1)` have one, and `list.add(item)` has none.
-fn final_act(line: &[(u64, Effect)]) -> Option<u64> {
-    let index =
-        line.iter().rposition(|(_, effect)| matches!(effect, Effect::Store | Effect::Call))?;
+fn final_act(line: &[(u64, Interaction)]) -> Option<u64> {
+    let index = line
+        .iter()
+        .rposition(|(_, effect)| matches!(effect, Interaction::Store | Interaction::Call))?;
     let (offset, act) = line[index];
-    let has_window =
-        line[..index].iter().any(|(_, earlier)| act == Effect::Store || *earlier != Effect::Load);
+    let has_window = line[..index]
+        .iter()
+        .any(|(_, earlier)| act == Interaction::Store || *earlier != Interaction::Load);
     has_window.then_some(offset)
 }
 
@@ -86,7 +88,7 @@ pub(super) fn places(starts: &[LineStart], code: &[u8]) -> BTreeSet<u64> {
     for (index, start) in starts.iter().enumerate() {
         let end = starts.get(index + 1).map_or(u64::MAX, |next| next.offset);
         let line = &effects[first_from(start.offset)..first_from(end)];
-        if line.iter().any(|(_, effect)| *effect != Effect::Branch) {
+        if line.iter().any(|(_, effect)| *effect != Interaction::Branch) {
             places.insert(start.offset);
             places.extend(final_act(line));
         }

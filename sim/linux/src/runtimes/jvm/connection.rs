@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::jdwp::{Command, HANDSHAKE, Packet, take_packet};
+use super::jdwp::{AgentPacket, Command, HANDSHAKE, take_packet};
 
-pub(super) struct Connection {
+pub(super) struct AgentConnection {
     has_handshake: bool,
     input: Vec<u8>,
     pub(super) output: Vec<u8>,
@@ -13,7 +13,7 @@ pub(super) struct Connection {
     in_flight: BTreeMap<u32, Command>,
 }
 
-impl Connection {
+impl AgentConnection {
     pub(super) fn new() -> Self {
         Self {
             has_handshake: false,
@@ -31,7 +31,7 @@ impl Connection {
     }
 
     /// Returns the packets that some further bytes complete.
-    pub(super) fn receive(&mut self, bytes: &[u8]) -> Vec<Packet> {
+    pub(super) fn receive(&mut self, bytes: &[u8]) -> Vec<AgentPacket> {
         self.input.extend(bytes);
         if !self.has_handshake {
             if self.input.len() < HANDSHAKE.len() {

@@ -16,12 +16,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use super::jdwp::JavaThread;
 use super::{
-    breakpoints::Breakpoints,
+    breakpoints::LineBreakpoints,
     bytecode::places,
     classes::{ClassName, Files, RUNTIME_PACKAGES, Roots},
-    connection::Connection,
+    connection::AgentConnection,
     credit::{Credit, TURNS_PER_PERIOD},
-    jdwp::{ClassId, Command, Event, LineStart, Location, MethodId, Packet, Reader},
+    jdwp::{AgentEvent, AgentPacket, ClassId, CodeLocation, Command, LineStart, MethodId, Reader},
 };
 use crate::{
     abi::Id,
@@ -78,30 +78,30 @@ struct Method {
 
 /// A thread at a breakpoint.
 #[derive(Clone, Copy)]
-struct Hit {
+struct ThreadAtBreakpoint {
     thread: Id,
     java_thread: JavaThread,
-    location: Location,
+    location: CodeLocation,
 }
 
 /// A step that needs the replies to all earlier commands.
-enum Task {
+enum DeferredStep {
     Send(Command),
-    Handle(Event, Id),
+    Handle(AgentEvent, Id),
     /// Requests the class that calls `Thread.start`, by the latest stack.
     IdentifyStarter,
     StartThread(JavaThread),
     Renew,
     Inspect(ClassId),
     Expand(MethodId),
-    Rearm(Location),
-    Report(Hit),
-    Stall(Hit),
+    Rearm(CodeLocation),
+    Report(ThreadAtBreakpoint),
+    Stall(ThreadAtBreakpoint),
 }
 
 pub(crate) struct Debugger {
-    connection: Connection,
-    tasks: VecDeque<Task>,
+    connection: AgentConnection,
+    tasks: VecDeque<DeferredStep>,
     credit: Credit,
 
     /// The words of the command line that may be directories of classes.
@@ -110,10 +110,10 @@ pub(crate) struct Debugger {
     thread_class: Option<ClassId>,
     classes: BTreeMap<ClassId, Class>,
     methods: BTreeMap<MethodId, Method>,
-    breakpoints: Breakpoints,
+    breakpoints: LineBreakpoints,
     thread_names: BTreeMap<JavaThread, String>,
     /// The latest stack that the agent has sent.
-    stack: Vec<Location>,
+    stack: Vec<CodeLocation>,
 
     /// The number of the present test or load. Outside one, no stall is wanted and nothing is renewed.
     stage: Option<u64>,
@@ -128,7 +128,7 @@ pub(crate) struct Debugger {
 impl Debugger {
     pub(crate) fn new(paths: Vec<String>) -> Self {
         Self {
-            connection: Connection::new(),
+            connection: AgentConnection::new(),
             tasks: VecDeque::new(),
             credit: Credit::FULL,
             paths,
@@ -136,7 +136,7 @@ impl Debugger {
             thread_class: None,
             classes: BTreeMap::new(),
             methods: BTreeMap::new(),
-            breakpoints: Breakpoints::default(),
+            breakpoints: LineBreakpoints::default(),
             thread_names: BTreeMap::new(),
             stack: Vec::new(),
             stage: None,
@@ -175,23 +175,23 @@ impl Debugger {
     fn begin_period(&mut self) {
         self.turns = 0;
         self.credit.earn();
-        self.tasks.push_back(Task::Renew);
+        self.tasks.push_back(DeferredStep::Renew);
     }
 
     /// Handles some bytes of the agent, and does what is due. An event among them is that of the thread `reporter`.
     pub(crate) fn advance(&mut self, host: &mut impl Host, bytes: &[u8], reporter: Id) {
         for packet in self.connection.receive(bytes) {
             match packet {
-                Packet::Reply { id, body } => {
+                AgentPacket::Reply { id, body } => {
                     // An error, such as that of an unloaded class, only leaves some code without stalls.
                     let command = self.connection.complete(id);
                     command.and_then(|command| self.accept(host, command, Reader(&body)));
                 }
-                Packet::Event { event, resumption } => {
+                AgentPacket::Event { event, resumption } => {
                     // The report of a breakpoint decides when its thread goes on.
-                    let is_report = matches!(event, Some(Event::Breakpoint { .. }));
-                    self.tasks.extend(event.map(|event| Task::Handle(event, reporter)));
-                    self.tasks.extend(resumption.filter(|_| !is_report).map(Task::Send));
+                    let is_report = matches!(event, Some(AgentEvent::Breakpoint { .. }));
+                    self.tasks.extend(event.map(|event| DeferredStep::Handle(event, reporter)));
+                    self.tasks.extend(resumption.filter(|_| !is_report).map(DeferredStep::Send));
                 }
             }
         }
@@ -215,44 +215,50 @@ impl Debugger {
     }
 
     /// Makes some tasks the next, in their order.
-    fn do_next(&mut self, tasks: impl IntoIterator<Item = Task, IntoIter: DoubleEndedIterator>) {
+    fn do_next(
+        &mut self,
+        tasks: impl IntoIterator<Item = DeferredStep, IntoIter: DoubleEndedIterator>,
+    ) {
         for task in tasks.into_iter().rev() {
             self.tasks.push_front(task);
         }
     }
 
-    fn perform(&mut self, host: &mut impl Host, task: Task) {
+    fn perform(&mut self, host: &mut impl Host, task: DeferredStep) {
         match task {
-            Task::Send(command) => self.send(command),
-            Task::Handle(Event::Start, _) => {
+            DeferredStep::Send(command) => self.send(command),
+            DeferredStep::Handle(AgentEvent::Start, _) => {
                 self.send(Command::ClassPaths);
                 self.send(Command::ClassesBySignature(THREAD_CLASS));
             }
-            Task::Handle(Event::NewClass { class, signature }, _) => {
+            DeferredStep::Handle(AgentEvent::NewClass { class, signature }, _) => {
                 self.add_class(host, class, &signature);
                 if self.rank_in_sample(host, class).is_some() {
                     self.inspect(class);
                 }
             }
-            Task::Handle(Event::Breakpoint { thread: java_thread, location }, thread) => {
-                self.handle_hit(Hit { thread, java_thread, location });
+            DeferredStep::Handle(
+                AgentEvent::Breakpoint { thread: java_thread, location },
+                thread,
+            ) => {
+                self.handle_hit(ThreadAtBreakpoint { thread, java_thread, location });
             }
-            Task::IdentifyStarter => {
+            DeferredStep::IdentifyStarter => {
                 self.send_all(
                     self.stack.get(1).map(|caller| Command::Signature(caller.method.class)),
                 );
             }
-            Task::StartThread(parent) => self.handle_thread_start(parent),
-            Task::Renew => self.renew(host),
-            Task::Inspect(class) => self.inspect(class),
-            Task::Expand(method) => self.expand(method),
-            Task::Rearm(location) => {
+            DeferredStep::StartThread(parent) => self.handle_thread_start(parent),
+            DeferredStep::Renew => self.renew(host),
+            DeferredStep::Inspect(class) => self.inspect(class),
+            DeferredStep::Expand(method) => self.expand(method),
+            DeferredStep::Rearm(location) => {
                 if self.credit.is_left() {
                     self.arm(location);
                 }
             }
-            Task::Report(hit) => self.report(host, hit),
-            Task::Stall(hit) => {
+            DeferredStep::Report(hit) => self.report(host, hit),
+            DeferredStep::Stall(hit) => {
                 let stack = self.stack.iter().filter_map(|location| self.frame_at(*location));
                 host.stall(hit.thread, hit.java_thread, stack.collect());
             }
@@ -295,7 +301,7 @@ impl Debugger {
                 let method = self.methods.get_mut(&id)?;
                 method.places = places(&method.lines, &body.bytes()?);
                 for offset in method.places.clone() {
-                    self.arm(Location { method: id, offset });
+                    self.arm(CodeLocation { method: id, offset });
                 }
             }
             Command::SetBreakpoint { location, .. } => {
@@ -307,7 +313,8 @@ impl Debugger {
             Command::Name(thread) => _ = self.thread_names.insert(thread, body.string()?),
             Command::Frames(_) => {
                 self.stack = body.frames().unwrap_or_default();
-                let methods = self.stack.iter().map(|location| Task::Expand(location.method));
+                let methods =
+                    self.stack.iter().map(|location| DeferredStep::Expand(location.method));
                 self.do_next(Vec::from_iter(methods));
             }
             Command::WatchClasses(_)
@@ -351,7 +358,7 @@ impl Debugger {
         if !std::mem::replace(&mut self.watches_classes, true) {
             self.send(Command::WatchClasses(RUNTIME_PACKAGES));
             self.send(Command::AllClasses);
-            return self.do_next([Task::Renew]);
+            return self.do_next([DeferredStep::Renew]);
         }
 
         // The credit may end before these tasks do, so each renewal takes them in another order.
@@ -365,8 +372,8 @@ impl Debugger {
 
         let ranked = |class: &ClassId| Some((self.rank_in_sample(host, *class)?, *class));
         let sample = BTreeSet::from_iter(self.classes.keys().filter_map(ranked));
-        let inspections = sample.into_iter().map(|(_, class)| Task::Inspect(class));
-        self.do_next(inspections.chain(spent.into_iter().map(Task::Rearm)));
+        let inspections = sample.into_iter().map(|(_, class)| DeferredStep::Inspect(class));
+        self.do_next(inspections.chain(spent.into_iter().map(DeferredStep::Rearm)));
     }
 
     fn inspect(&mut self, id: ClassId) {
@@ -388,7 +395,7 @@ impl Debugger {
             };
             if is_wanted {
                 self.methods.insert(method, Method { name, ..Method::default() });
-                self.arm(Location { method, offset: 0 });
+                self.arm(CodeLocation { method, offset: 0 });
             }
         }
     }
@@ -407,7 +414,7 @@ impl Debugger {
         }
     }
 
-    fn arm(&mut self, location: Location) {
+    fn arm(&mut self, location: CodeLocation) {
         let commands = self.breakpoints.arm(location);
         self.send_all(commands);
     }
@@ -415,17 +422,20 @@ impl Debugger {
 
 /// The passes of breakpoints.
 impl Debugger {
-    fn handle_hit(&mut self, hit: Hit) {
+    fn handle_hit(&mut self, hit: ThreadAtBreakpoint) {
         let thread = hit.java_thread;
         if Some(hit.location.method.class) == self.thread_class {
-            self.do_next([Task::StartThread(thread)]);
+            self.do_next([DeferredStep::StartThread(thread)]);
             if !self.has_threads {
-                self.do_next([Task::Send(Command::Frames(thread)), Task::IdentifyStarter]);
+                self.do_next([
+                    DeferredStep::Send(Command::Frames(thread)),
+                    DeferredStep::IdentifyStarter,
+                ]);
             }
             return;
         }
 
-        self.do_next([Task::Expand(hit.location.method), Task::Report(hit)]);
+        self.do_next([DeferredStep::Expand(hit.location.method), DeferredStep::Report(hit)]);
         if !self.thread_names.contains_key(&thread) {
             // It may have entered its outer methods before they had breakpoints.
             self.send(Command::Name(thread));
@@ -438,15 +448,19 @@ impl Debugger {
             self.credit = Credit::FULL;
         }
 
-        let resumption = Task::Send(Command::Resume(parent));
+        let resumption = DeferredStep::Send(Command::Resume(parent));
         if self.has_threads && self.credit.is_left() {
-            self.do_next([Task::Renew, Task::Send(Command::Frames(parent)), resumption]);
+            self.do_next([
+                DeferredStep::Renew,
+                DeferredStep::Send(Command::Frames(parent)),
+                resumption,
+            ]);
         } else {
             self.do_next([resumption]);
         }
     }
 
-    fn frame_at(&self, Location { method, offset }: Location) -> Option<Frame> {
+    fn frame_at(&self, CodeLocation { method, offset }: CodeLocation) -> Option<Frame> {
         let class = self.classes.get(&method.class)?;
         let method = self.methods.get(&method)?;
         let start = method.lines.iter().rfind(|start| start.offset <= offset)?;
@@ -456,8 +470,8 @@ impl Debugger {
         Some(Frame::at_line(Some(function), path, start.line, class.origin))
     }
 
-    fn report(&mut self, host: &mut impl Host, hit: Hit) {
-        let Hit { thread, java_thread, location } = hit;
+    fn report(&mut self, host: &mut impl Host, hit: ThreadAtBreakpoint) {
+        let ThreadAtBreakpoint { thread, java_thread, location } = hit;
         let origin = self.origin_of(location.method);
         let method = self.methods.get(&location.method);
         let is_place = method.is_some_and(|method| method.places.contains(&location.offset));
@@ -484,7 +498,7 @@ impl Debugger {
 
         if verdict == Verdict::Stalls {
             self.send(Command::Frames(java_thread));
-            self.do_next([Task::Stall(hit)]);
+            self.do_next([DeferredStep::Stall(hit)]);
         } else {
             self.resume(java_thread);
         }

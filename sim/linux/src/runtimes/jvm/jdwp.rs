@@ -37,7 +37,7 @@ pub(super) struct MethodId {
 
 /// An instruction, by its offset in the bytecodes of its method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Location {
+pub(super) struct CodeLocation {
     pub(super) method: MethodId,
     pub(super) offset: u64,
 }
@@ -65,7 +65,7 @@ pub(super) enum Command {
     WatchClasses(&'static [&'static str]),
     /// Without `only_pass`, each pass is an event.
     SetBreakpoint {
-        location: Location,
+        location: CodeLocation,
         only_pass: Option<u32>,
     },
     /// It takes the number of the breakpoint's request.
@@ -75,18 +75,18 @@ pub(super) enum Command {
 }
 
 #[derive(Debug)]
-pub(super) enum Event {
+pub(super) enum AgentEvent {
     Start,
     NewClass { class: ClassId, signature: String },
-    Breakpoint { thread: JavaThread, location: Location },
+    Breakpoint { thread: JavaThread, location: CodeLocation },
 }
 
 #[derive(Debug)]
-pub(super) enum Packet {
+pub(super) enum AgentPacket {
     /// An error has no body.
     Reply { id: u32, body: Vec<u8> },
     /// `resumption` is the command that ends its suspension of threads.
-    Event { event: Option<Event>, resumption: Option<Command> },
+    Event { event: Option<AgentEvent>, resumption: Option<Command> },
 }
 
 #[derive(Default)]
@@ -140,7 +140,7 @@ impl Command {
                 }
                 ([15, 1], body)
             }
-            Self::SetBreakpoint { location: Location { method, offset }, only_pass } => {
+            Self::SetBreakpoint { location: CodeLocation { method, offset }, only_pass } => {
                 let filters = 1 + u32::from(only_pass.is_some());
                 let mut body = body.bytes(&[BREAKPOINT, EVENT_THREAD]).int(filters);
                 body = body.bytes(&[LOCATION_ONLY, CLASS_TAG]).method(method).long(offset);
@@ -188,13 +188,13 @@ impl Reader<'_> {
         self.long().map(ClassId)
     }
 
-    pub(super) fn location(&mut self) -> Option<Location> {
+    pub(super) fn location(&mut self) -> Option<CodeLocation> {
         let method = MethodId { class: self.class()?, number: self.long()? };
-        Some(Location { method, offset: self.long()? })
+        Some(CodeLocation { method, offset: self.long()? })
     }
 
     /// Reads the first event of a packet. No two of the debugger's requests match at once.
-    fn event(&mut self) -> Option<Packet> {
+    fn event(&mut self) -> Option<AgentPacket> {
         let policy = self.byte()?;
         let _count = self.int()?;
         let kind = self.byte()?;
@@ -202,11 +202,11 @@ impl Reader<'_> {
         let thread = JavaThread(self.long()?);
 
         let event = match kind {
-            VM_START => Some(Event::Start),
+            VM_START => Some(AgentEvent::Start),
             CLASS_PREPARE => {
-                Some(Event::NewClass { class: self.class()?, signature: self.string()? })
+                Some(AgentEvent::NewClass { class: self.class()?, signature: self.string()? })
             }
-            BREAKPOINT => Some(Event::Breakpoint { thread, location: self.location()? }),
+            BREAKPOINT => Some(AgentEvent::Breakpoint { thread, location: self.location()? }),
             _ => None,
         };
         let resumption = match policy {
@@ -214,7 +214,7 @@ impl Reader<'_> {
             ALL_THREADS => Some(Command::ResumeAll),
             _ => None,
         };
-        Some(Packet::Event { event, resumption })
+        Some(AgentPacket::Event { event, resumption })
     }
 }
 
@@ -266,7 +266,7 @@ impl Reader<'_> {
         Some(starts)
     }
 
-    pub(super) fn frames(&mut self) -> Option<Vec<Location>> {
+    pub(super) fn frames(&mut self) -> Option<Vec<CodeLocation>> {
         self.list(|reader| {
             let _id = reader.long()?;
             reader.location()
@@ -275,7 +275,7 @@ impl Reader<'_> {
 }
 
 /// Removes the first packet of a stream, if that is complete.
-pub(super) fn take_packet(stream: &mut Vec<u8>) -> Option<Packet> {
+pub(super) fn take_packet(stream: &mut Vec<u8>) -> Option<AgentPacket> {
     let mut header = Reader(stream);
     let length = (header.int()? as usize).max(HEADER_BYTES);
     let id = header.int()?;
@@ -284,7 +284,7 @@ pub(super) fn take_packet(stream: &mut Vec<u8>) -> Option<Packet> {
     stream.drain(..length);
 
     if flags & REPLY_FLAG != 0 {
-        return Some(Packet::Reply { id, body });
+        return Some(AgentPacket::Reply { id, body });
     }
-    Some(Reader(&body).event().unwrap_or(Packet::Event { event: None, resumption: None }))
+    Some(Reader(&body).event().unwrap_or(AgentPacket::Event { event: None, resumption: None }))
 }

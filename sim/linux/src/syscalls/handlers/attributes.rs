@@ -30,12 +30,12 @@ use crate::{
 };
 
 /// The file that a call changes, with the name by which the call has reached it. A memfd has none.
-struct Target {
+struct ChangedFile {
     file: OwnFile,
     dentry: Option<Rc<Dentry>>,
 }
 
-impl Target {
+impl ChangedFile {
     fn named(dentry: Rc<Dentry>) -> Self {
         Self { file: dentry.file().clone(), dentry: Some(dentry) }
     }
@@ -55,7 +55,7 @@ fn target(
     directory: Fd,
     path: PathPtr,
     flags: AtFlags,
-) -> Result<Target, Errno> {
+) -> Result<ChangedFile, Errno> {
     if !(AtFlags::AT_SYMLINK_NOFOLLOW | AtFlags::AT_EMPTY_PATH).contains(flags) {
         return Err(Errno::EINVAL);
     }
@@ -64,7 +64,7 @@ fn target(
     let is_empty = name.is_empty() && flags.contains(AtFlags::AT_EMPTY_PATH);
     if !path.is_null() && !is_empty {
         let location = kernel.resolve(directory, &name, flags.into())?;
-        return kernel.find_own(location).map(Target::named);
+        return kernel.find_own(location).map(ChangedFile::named);
     }
 
     let description = kernel.description(directory)?;
@@ -72,10 +72,10 @@ fn target(
         if file.absolute().is_ok_and(|path| kernel.namespace.is_read_only(&path)) {
             return Err(Errno::EROFS);
         }
-        return Ok(Target { file, dentry: description.dentry() });
+        return Ok(ChangedFile { file, dentry: description.dentry() });
     }
     match description.path()? {
-        Some(path) => kernel.find_own(kernel.namespace.location_of(&path)).map(Target::named),
+        Some(path) => kernel.find_own(kernel.namespace.location_of(&path)).map(ChangedFile::named),
         None => kernel.recorder.refuse("a change to the attributes of a stream", Errno::EPERM),
     }
 }
@@ -211,7 +211,7 @@ pub(crate) fn utimensat(
 /// Sets the times of the last read and of the last modification. Without any, both are the present.
 fn set_times<const UNIT_NS: u64>(
     kernel: &mut Kernel,
-    target: &Target,
+    target: &ChangedFile,
     new: Option<[Time<UNIT_NS>; 2]>,
 ) -> Outcome {
     let new = new.unwrap_or([Time { seconds: 0, fraction: UTIME_NOW }; 2]);
@@ -262,7 +262,7 @@ pub(crate) fn truncate(kernel: &mut Kernel, path: PathPtr, length: u64) -> Outco
         _ => return Err(Errno::EINVAL),
     }
 
-    let target = Target::named(kernel.find_own(location)?);
+    let target = ChangedFile::named(kernel.find_own(location)?);
     kernel.check_access(Status::of(&target.file)?, AccessFlags::W_OK)?;
     set_length(kernel, &target.file, length)?;
     target.report(InotifyMask::MODIFY)
@@ -277,7 +277,7 @@ pub(crate) fn ftruncate(kernel: &mut Kernel, fd: Fd, length: u64) -> Outcome {
 
     let file = description.own_file().filter(|_| description.is_writable()).ok_or(Errno::EINVAL)?;
     set_length(kernel, &file, length)?;
-    Target { file, dentry: description.dentry() }.report(InotifyMask::MODIFY)
+    ChangedFile { file, dentry: description.dentry() }.report(InotifyMask::MODIFY)
 }
 
 pub(crate) fn fallocate(

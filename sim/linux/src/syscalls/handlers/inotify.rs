@@ -10,7 +10,7 @@ use crate::{
     kernel::{
         fs::{
             location::Location,
-            watches::{Instance, Target},
+            watches::{Instance, WatchTarget},
         },
         routines::{
             call::{OK, Outcome, value},
@@ -66,7 +66,11 @@ pub(crate) fn inotify_add_watch(
     }
 }
 
-fn find_target(kernel: &mut Kernel, path: PathPtr, mask: InotifyMask) -> Result<Target, Errno> {
+fn find_target(
+    kernel: &mut Kernel,
+    path: PathPtr,
+    mask: InotifyMask,
+) -> Result<WatchTarget, Errno> {
     let last_link =
         if mask.contains(InotifyMask::DONT_FOLLOW) { LastLink::Keep } else { LastLink::Follow };
     let location = kernel.locate(Fd::WORKING_DIRECTORY, path, last_link)?;
@@ -83,11 +87,11 @@ fn find_target(kernel: &mut Kernel, path: PathPtr, mask: InotifyMask) -> Result<
     }
 
     Ok(match location {
-        Location::Own(own) => Target::Own(own.open()?.key),
+        Location::Own(own) => WatchTarget::Own(own.open()?.key),
         Location::Host(path) => {
-            kernel.namespace.copy_of(&path).map_or(Target::ReadOnly(path), Target::Own)
+            kernel.namespace.copy_of(&path).map_or(WatchTarget::ReadOnly(path), WatchTarget::Own)
         }
-        Location::System(path) => Target::ReadOnly(path),
+        Location::System(path) => WatchTarget::ReadOnly(path),
     })
 }
 

@@ -14,7 +14,7 @@ use crate::{
     kernel::{
         file::description::{Description, check_offset},
         fs::{
-            claims::Usage,
+            claims::ClaimKind,
             locks::{AwaitedRange, Lock, LockOwner},
         },
         routines::call::{OK, Outcome},
@@ -77,7 +77,7 @@ pub(super) fn lock_range(
 
 fn claim_lock(kernel: &mut Kernel, description: &Description) -> Result<(), Errno> {
     let Some(file) = description.own_file() else { return Ok(()) };
-    kernel.claim_while_open(description, &file, Usage::Lock)
+    kernel.claim_while_open(description, &file, ClaimKind::Lock)
 }
 
 fn range_of(request: LockRequest, description: &Description) -> Result<Range<u64>, Errno> {

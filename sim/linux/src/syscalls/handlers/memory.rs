@@ -11,7 +11,7 @@ use crate::{
     abi::{Fd, MAX_COMMITTED_BYTES, MapFlags, MsFlags, PAGE_BYTES, ProtFlags, UserPtr},
     kernel::{
         file::{description::Description, device::Device, regular::HostFile},
-        fs::{claims::Usage, location::OwnFile},
+        fs::{claims::ClaimKind, location::OwnFile},
         memory::address_space::{Backing, SharedAddress},
         notice::Notice,
         routines::call::{OK, Outcome, Reply, value},
@@ -220,7 +220,7 @@ fn open_for_mapping(
     if is_fixed || file.key.mount.is_shared() && !is_shared {
         return kernel.open_contents(&file, &[]);
     }
-    kernel.claim_until_stop(&file, Usage::Mapping)?;
+    kernel.claim_until_stop(&file, ClaimKind::Mapping)?;
 
     let Kernel { threads, page_cache, recorder, .. } = kernel;
     if page_cache.mapped_file(file.key).is_none() {

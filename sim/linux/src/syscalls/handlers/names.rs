@@ -15,7 +15,7 @@ use crate::{
         },
         routines::{
             call::{OK, Outcome, value},
-            files::paths::{Ending, LastLink},
+            files::paths::{LastLink, PathEnding},
         },
         state::Kernel,
     },
@@ -33,7 +33,7 @@ pub(crate) fn mkdirat(kernel: &mut Kernel, directory: Fd, path: PathPtr, mode: m
 /// Resolves the new name of anything but a directory.
 fn locate_new_file(kernel: &mut Kernel, directory: Fd, path: PathPtr) -> Result<Location, Errno> {
     let (location, ending) = kernel.locate_name(directory, path)?;
-    if ending == Ending::Slash {
+    if ending == PathEnding::Slash {
         kernel.status_at(&location)?;
     }
     Ok(location)
@@ -109,9 +109,9 @@ pub(crate) fn unlinkat(
     check_mount(kernel, &location)?;
     let is_directory = kernel.status_at(&location)?.kind() == S_IFDIR;
     match ending {
-        Ending::Dot if removes_directory => return Err(Errno::EINVAL),
-        Ending::DotDot if removes_directory => return Err(Errno::ENOTEMPTY),
-        Ending::Slash if !is_directory => return Err(Errno::ENOTDIR),
+        PathEnding::Dot if removes_directory => return Err(Errno::EINVAL),
+        PathEnding::DotDot if removes_directory => return Err(Errno::ENOTEMPTY),
+        PathEnding::Slash if !is_directory => return Err(Errno::ENOTDIR),
         _ => {}
     }
 
@@ -179,7 +179,7 @@ pub(crate) fn renameat2(
     kernel.check_directory_of(&new)?;
 
     let endings = [old_ending, new_ending];
-    if endings.contains(&Ending::Dot) || endings.contains(&Ending::DotDot) {
+    if endings.contains(&PathEnding::Dot) || endings.contains(&PathEnding::DotDot) {
         return Err(Errno::EBUSY);
     }
 
@@ -188,7 +188,7 @@ pub(crate) fn renameat2(
     if flags == RenameFlags::RENAME_NOREPLACE && kernel.status_at(&new).is_ok() {
         return Err(Errno::EEXIST);
     }
-    if endings.contains(&Ending::Slash) && !is_directory {
+    if endings.contains(&PathEnding::Slash) && !is_directory {
         return Err(Errno::ENOTDIR);
     }
 

@@ -20,7 +20,7 @@ use crate::{
             thread_name::ThreadName,
         },
         fs::{
-            claims::Usage,
+            claims::ClaimKind,
             dentries::Dentry,
             location::{Location, OwnFile},
             status::Status,
@@ -222,7 +222,7 @@ fn open_own(
         S_IFIFO => {
             let fifo = Box::new(kernel.fifos.open(file.clone(), flags)?);
             let description = Description::new(kernel.next_number(), fifo, dentry, flags);
-            kernel.claim_while_open(&description, &file, Usage::Endpoint)?;
+            kernel.claim_while_open(&description, &file, ClaimKind::Endpoint)?;
             kernel.threads.notify();
             return wait_for_peer(kernel, description, flags);
         }

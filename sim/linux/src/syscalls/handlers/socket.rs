@@ -16,7 +16,7 @@ use crate::{
     },
     kernel::{
         file::{description::Description, interface::Direction},
-        fs::{claims::Usage, location::Location},
+        fs::{claims::ClaimKind, location::Location},
         net::interfaces::Interface,
         routines::{
             call::{OK, Outcome, value},
@@ -179,7 +179,7 @@ pub(super) fn load_target(
             Location::Own(own) => own.open()?,
             other => kernel.require_own(other)?.open()?,
         };
-        kernel.claim_until_stop(&file, Usage::Endpoint)?;
+        kernel.claim_until_stop(&file, ClaimKind::Endpoint)?;
         name.inode = Some(file.key);
     }
     Ok(name)
@@ -199,7 +199,7 @@ pub(crate) fn bind(kernel: &mut Kernel, fd: Fd, address: UserPtr<Address>, lengt
             return Err(Errno::EINVAL);
         }
         let file = kernel.create_inode(location, InodeKind::Socket, 0o777)?;
-        kernel.claim_while_open(&description, &file, Usage::Endpoint)?;
+        kernel.claim_while_open(&description, &file, ClaimKind::Endpoint)?;
         name.inode = Some(file.key);
     }
     kernel.with_context(|context| socket()?.transport.bind(context, &name)).and(OK)

@@ -9,7 +9,7 @@ use crate::{
     kernel::{
         file::interface::{Context, File},
         fs::status::{Status, inode_number_of},
-        readiness::Readiness,
+        readiness::FileReadiness,
     },
 };
 
@@ -92,10 +92,10 @@ impl File for TerminalEnd {
         Some(&self.path)
     }
 
-    fn readiness(&self, _: SignalSet) -> Readiness {
+    fn readiness(&self, _: SignalSet) -> FileReadiness {
         let terminal = self.terminal.borrow();
         let discipline = &terminal.discipline;
-        let readiness = Readiness::new(terminal.edges);
+        let readiness = FileReadiness::new(terminal.edges);
 
         if self.is_master() {
             return readiness
@@ -103,7 +103,8 @@ impl File for TerminalEnd {
                 .with(EpollFlags::EPOLLOUT, discipline.has_input_space())
                 .with(EpollFlags::EPOLLHUP, terminal.slaves == Some(0));
         }
-        let after_hang_up = Readiness::ALWAYS.events | EpollFlags::EPOLLERR | EpollFlags::EPOLLHUP;
+        let after_hang_up =
+            FileReadiness::ALWAYS.events | EpollFlags::EPOLLERR | EpollFlags::EPOLLHUP;
         readiness
             .with(EpollFlags::EPOLLIN, discipline.is_readable())
             .with(EpollFlags::EPOLLOUT, discipline.output.has_space())

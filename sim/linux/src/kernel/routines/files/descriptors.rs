@@ -9,7 +9,7 @@ use crate::{
     kernel::{
         descriptors::Descriptor,
         file::{description::Description, interface::File},
-        fs::{claims::Usage, dentries::Dentry},
+        fs::{claims::ClaimKind, dentries::Dentry},
         state::Kernel,
     },
 };
@@ -49,7 +49,7 @@ impl Kernel {
     ) -> Result<Fd, Errno> {
         let description = Description::new(self.next_number(), Box::new(file), dentry, flags);
         if let Some(file) = description.own_file() {
-            self.claim_while_open(&description, &file, Usage::Open)?;
+            self.claim_while_open(&description, &file, ClaimKind::Open)?;
         }
         self.attach(description, flags.contains(OFlag::O_CLOEXEC), Fd(0))
     }

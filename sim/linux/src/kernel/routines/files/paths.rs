@@ -36,7 +36,7 @@ impl From<AtFlags> for LastLink {
 
 /// The end of a path, as the program has written it.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Ending {
+pub(crate) enum PathEnding {
     Name,
     Slash,
     Dot,
@@ -67,14 +67,14 @@ impl Kernel {
         &mut self,
         directory: Fd,
         path: PathPtr,
-    ) -> Result<(Location, Ending), Errno> {
+    ) -> Result<(Location, PathEnding), Errno> {
         let path = self.load_path(path)?;
         let trimmed = path.trim_end_matches('/');
         let ending = match trimmed.rsplit('/').next() {
-            Some(".") => Ending::Dot,
-            Some("..") => Ending::DotDot,
-            _ if path.ends_with('/') => Ending::Slash,
-            _ => Ending::Name,
+            Some(".") => PathEnding::Dot,
+            Some("..") => PathEnding::DotDot,
+            _ if path.ends_with('/') => PathEnding::Slash,
+            _ => PathEnding::Name,
         };
 
         let path = if trimmed.is_empty() { &path } else { trimmed };

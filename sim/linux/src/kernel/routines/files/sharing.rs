@@ -5,14 +5,14 @@ use nix::errno::Errno;
 use crate::kernel::{
     file::description::Description,
     fs::{
-        claims::{Claim, Usage, claim},
+        claims::{Claim, ClaimKind, claim},
         location::OwnFile,
     },
     state::Kernel,
 };
 
 impl Kernel {
-    fn claim(&mut self, file: &OwnFile, usage: Usage) -> Result<Option<Claim>, Errno> {
+    fn claim(&mut self, file: &OwnFile, usage: ClaimKind) -> Result<Option<Claim>, Errno> {
         if !file.key.mount.is_shared() {
             return Ok(None);
         }
@@ -34,7 +34,7 @@ impl Kernel {
         &mut self,
         description: &Description,
         file: &OwnFile,
-        usage: Usage,
+        usage: ClaimKind,
     ) -> Result<(), Errno> {
         if let Some(claim) = self.claim(file, usage)? {
             description.keep_claim(claim);
@@ -43,7 +43,11 @@ impl Kernel {
     }
 
     /// Claims a file until the node stops.
-    pub(crate) fn claim_until_stop(&mut self, file: &OwnFile, usage: Usage) -> Result<(), Errno> {
+    pub(crate) fn claim_until_stop(
+        &mut self,
+        file: &OwnFile,
+        usage: ClaimKind,
+    ) -> Result<(), Errno> {
         if let Some(claim) = self.claim(file, usage)? {
             claim.keep_in(&mut self.claims);
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     abi::Id,
     kernel::state::Kernel,
-    platform::recording::{Context, Ending},
+    platform::recording::{Ending, TurnContext},
 };
 
 impl Kernel {
@@ -28,7 +28,7 @@ impl Kernel {
             thread.tracee.label(id, &thread.attributes.name)
         };
         let threads = self.threads.threads_of(process).into_iter().map(label).collect();
-        recording.set_context(Context {
+        recording.set_context(TurnContext {
             time: self.story_time(),
             process,
             executable: &self.threads.process().memory.program().executable,

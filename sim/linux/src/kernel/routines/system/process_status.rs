@@ -7,7 +7,7 @@ use crate::{
     kernel::{
         credentials::Ids,
         file::terminal::end::TerminalNode,
-        memory::usage::Usage,
+        memory::usage::MemoryUsage,
         state::Kernel,
         threads::{
             limits::RESOURCES,
@@ -88,9 +88,9 @@ impl<'a> Task<'a> {
         }
     }
 
-    fn usage(&self) -> Usage {
+    fn usage(&self) -> MemoryUsage {
         let maps = self.thread.and_then(|thread| thread.tracee.mappings());
-        let usage = Usage::of(&maps.unwrap_or_default(), self.kernel.memory_bytes);
+        let usage = MemoryUsage::of(&maps.unwrap_or_default(), self.kernel.memory_bytes);
         self.process.memory.usage.update(|history| history.with(usage, self.kernel.clock.now()));
         usage
     }
