@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
+use harness::low_level::sort;
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic, OpKind, Register};
 use object::{
     LittleEndian, ReadRef,
@@ -57,7 +58,7 @@ impl EvalLoop {
     /// Returns whether these entries are those of the dispatch table, in a process that has the file's offset zero at `bias`.
     pub(crate) fn is_dispatched_by(&self, entries: &[u64], bias: u64) -> bool {
         let targets = entries.iter().map(|entry| entry.wrapping_sub(bias));
-        let own: BTreeSet<_> = targets.filter(|target| self.addresses.contains(target)).collect();
+        let own = sort::set(targets.filter(|target| self.addresses.contains(target)));
         own.len() >= MIN_TARGETS
     }
 }

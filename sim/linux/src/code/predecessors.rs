@@ -4,6 +4,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
+use harness::low_level::sort;
 use iced_x86::{Decoder, DecoderOptions, FlowControl, Instruction};
 
 /// The distances at which decoders start. Each has passed several instructions when it arrives.
@@ -52,7 +53,7 @@ impl Neighborhood<'_> {
 
         let starts = (self.start..).zip(self.code).filter(may_jump).map(|(start, _)| start);
         let mut jumps = Vec::from_iter(starts.filter(is_jump));
-        jumps.sort_by_key(|jump| jump.abs_diff(address));
+        sort::by_key(&mut jumps, |jump| jump.abs_diff(address));
         jumps
     }
 }

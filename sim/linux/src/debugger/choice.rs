@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, path::Path, time::Duration};
 
-use harness::low_level::text::excerpt;
+use harness::low_level::{sort, text::excerpt};
 use libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 
 use super::{cursor::Cursor, moment::Moment};
@@ -50,7 +50,7 @@ fn final_failures(record: &Record) -> Vec<usize> {
     let has_exited =
         |index: &usize| matches!(record.programs[*index].ending, Some((Ending::Exit(_), _)));
     let mut exited = Vec::from_iter((0..record.programs.len()).filter(has_exited));
-    exited.sort_by_key(|index| Reverse(record.programs[*index].turns.last()));
+    sort::by_key(&mut exited, |index| Reverse(record.programs[*index].turns.last()));
 
     let is_main = |index: &usize| record.programs[*index].process == record.programs[0].process;
     let failures = exited.into_iter().take_while(|index| has_failed(&record.programs[*index]));
@@ -123,7 +123,7 @@ fn best_candidate(nodes: &[Node], request: &DebugRequest) -> Result<Candidate, S
     let all =
         nodes.iter().enumerate().flat_map(|(index, node)| candidates_of(index, node, request));
     let mut candidates = Vec::from_iter(all);
-    candidates.sort_by(|(one, _), (other, _)| other.cmp(one));
+    sort::by(&mut candidates, |(one, _), (other, _)| other.cmp(one));
 
     let mut ranked = candidates.iter().map(|(_, candidate)| candidate);
     let Some(wanted) = &request.process else {

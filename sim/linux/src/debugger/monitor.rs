@@ -1,8 +1,11 @@
 //! The commands after `monitor`, and the descriptions of a moment in the terms of the story.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
-use harness::low_level::text::{excerpt, ms, one_line};
+use harness::low_level::{
+    sort,
+    text::{excerpt, ms, one_line},
+};
 
 use super::cursor::Cursor;
 use crate::{
@@ -85,8 +88,8 @@ impl Monitor<'_> {
     fn processes(&self) -> String {
         let record = &self.cursor.player().record;
         let mut busiest = Vec::from_iter(0..record.programs.len());
-        busiest.sort_by_key(|index| record.programs[*index].turns.len());
-        let shown = BTreeSet::from_iter(busiest.into_iter().rev().take(MAX_PROGRAMS));
+        sort::by_key(&mut busiest, |index| record.programs[*index].turns.len());
+        let shown = sort::set(busiest.into_iter().rev().take(MAX_PROGRAMS));
 
         let mut text = String::new();
         for program in shown.iter().map(|index| &record.programs[*index]) {

@@ -28,7 +28,10 @@ use gdbstub::{
         },
     },
 };
-use harness::low_level::text::{one_line, print_stderr};
+use harness::low_level::{
+    sort,
+    text::{one_line, print_stderr},
+};
 use libc::AT_SYSINFO_EHDR;
 use tempfile::TempDir;
 use zerocopy::IntoBytes as _;
@@ -186,7 +189,7 @@ impl MultiThreadBase for Debuggee<'_> {
     fn list_active_threads(&mut self, add: &mut dyn FnMut(Tid)) -> Result<(), Infallible> {
         let mut threads =
             Vec::from_iter(self.player().turn().threads.iter().map(|thread| thread.id));
-        threads.sort_by_key(|thread| *thread != self.selected);
+        sort::by_key(&mut threads, |thread| *thread != self.selected);
         for thread in threads {
             add(tid_of(thread));
         }

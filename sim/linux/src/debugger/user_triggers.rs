@@ -1,6 +1,9 @@
 //! The user's breakpoints and watchpoints.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use harness::low_level::sort;
+use litemap::LiteMap;
 
 use crate::platform::{
     INT3,
@@ -40,7 +43,7 @@ impl OriginalCode {
 pub(super) struct UserTriggers {
     breakpoints: BTreeSet<u64>,
     /// gdb removes its breakpoints at each stop, and may insert them again at a moment that lacks their code.
-    code: BTreeMap<u64, OriginalCode>,
+    code: LiteMap<u64, OriginalCode>,
     /// Two of the user's watchpoints may have a part in common.
     watches: Vec<Watch>,
     /// The hardware breakpoints, which also hold in code that the program rewrites.
@@ -130,8 +133,7 @@ impl UserTriggers {
 
     /// Returns those that apply to the present turn, the watchpoints first. No two are equal.
     pub(super) fn triggers(&self, player: &Player) -> Vec<Trigger> {
-        let mut triggers: BTreeSet<_> =
-            self.watches.iter().copied().map(Trigger::Watchpoint).collect();
+        let mut triggers = sort::set(self.watches.iter().copied().map(Trigger::Watchpoint));
         triggers.extend(self.probes.iter().copied().map(Trigger::Probe));
 
         // A breakpoint in patched code may need one of the debug registers that the user has left.
@@ -148,7 +150,7 @@ impl UserTriggers {
         }
 
         let mut triggers: Vec<_> = triggers.into_iter().collect();
-        triggers.sort_by_key(|trigger| match trigger {
+        sort::by_key(&mut triggers, |trigger| match trigger {
             Trigger::Watchpoint(_) => 0,
             Trigger::Probe(_) => 1,
             Trigger::Breakpoint(_) => 2,

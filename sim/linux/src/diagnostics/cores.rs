@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use harness::low_level::sort;
 use libc::{
     RLIMIT_CORE, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGQUIT, SIGSEGV, SIGSYS, SIGTRAP, SIGXCPU,
     SIGXFSZ, c_int,
@@ -90,7 +91,7 @@ fn write_core(
 
     // A debugger selects the first thread.
     if signal.is_some() {
-        threads.sort_by_key(|thread| thread.id != kernel.threads.thread_id());
+        sort::by_key(&mut threads, |thread| thread.id != kernel.threads.thread_id());
     }
     let write = || Tracee::write_core(prefix, &CoreProcess { ids, name, signal }, &threads);
     races.tasks.breakpoints(id).while_hidden(threads[0].real, write)

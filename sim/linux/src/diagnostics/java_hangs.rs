@@ -2,9 +2,10 @@
 //!
 //! A JVM prints them at SIGQUIT, whether or not its lines are traced. It must run on for that, so the run's result must have been taken.
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, rc::Rc};
 
 use libc::{SI_USER, SIGQUIT, STDOUT_FILENO};
+use litemap::LiteMap;
 
 use crate::{
     abi::{Fd, Id, OFlag, SignalInfo},
@@ -84,7 +85,7 @@ impl PendingDumps {
 
 /// The threads of Java that run the user's code.
 #[derive(Default)]
-pub(crate) struct ThreadDumps(BTreeMap<Id, DumpedThread>);
+pub(crate) struct ThreadDumps(LiteMap<Id, DumpedThread>);
 
 impl ThreadDumps {
     pub(crate) fn is_empty(&self) -> bool {

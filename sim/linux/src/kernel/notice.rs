@@ -1,8 +1,9 @@
 //! What the kernel announces to the layers above it, in the middle of a call or a signal.
 
-use std::{collections::BTreeMap, ops::Range, rc::Rc};
+use std::{ops::Range, rc::Rc};
 
 use libc::c_int;
+use litemap::LiteMap;
 
 use super::file::description::Description;
 use crate::{
@@ -44,7 +45,7 @@ pub(crate) enum Notice<'a> {
 
 /// The state that a higher layer keeps for each thread. It begins as the default.
 #[derive(Default)]
-pub(crate) struct ByThread<T>(BTreeMap<Id, T>);
+pub(crate) struct ByThread<T>(LiteMap<Id, T>);
 
 impl<T: Default> ByThread<T> {
     /// Returns the state of a thread, unless that has never been changed.

@@ -2,7 +2,7 @@
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt::Display,
     io::{
         ErrorKind, {self},
@@ -16,6 +16,7 @@ use harness::{
     guest::{CONFIGURATION, RUNAWAY},
 };
 use libc::{WEXITSTATUS, WIFEXITED, WTERMSIG, c_int};
+use litemap::LiteMap;
 use nix::{errno::Errno, sys::signal::Signal};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zerocopy::IntoBytes as _;
@@ -63,7 +64,7 @@ pub(crate) struct Recorder {
     limits: BTreeSet<String>,
     step: Step,
     /// The commands that run beside the program, by their first processes.
-    commands: BTreeMap<Id, Rc<RefCell<Capture>>>,
+    commands: LiteMap<Id, Rc<RefCell<Capture>>>,
     pub(crate) accepts_assertions: bool,
     pub(crate) sdk_messages: SdkMessages,
     /// The output since a thread has last begun to handle a fatal signal.

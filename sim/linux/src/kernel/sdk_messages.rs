@@ -1,6 +1,8 @@
 //! The division of what a node's processes write for Antithesis's SDKs into messages.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::rc::Rc;
+
+use litemap::LiteMap;
 
 use crate::abi::Id;
 
@@ -54,7 +56,7 @@ pub(crate) type Unwritten = Rc<()>;
 #[derive(Default)]
 pub(crate) struct SdkMessages {
     /// The message that each process is writing. Some need several calls for one, and a script opens the file for each.
-    partial: BTreeMap<Id, PartialMessage>,
+    partial: LiteMap<Id, PartialMessage>,
     unwritten: Unwritten,
 }
 

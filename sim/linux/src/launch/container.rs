@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use harness::guest::Volume;
+use harness::{guest::Volume, low_level::sort};
 use sim_image::{config::HealthCheck, container::Container, host::executable::CommandLine};
 
 use super::placeholders::{View, literal};
@@ -38,7 +38,7 @@ pub(super) fn environment<'a>(
     container: &'a Container,
     view: View<'_>,
 ) -> BTreeMap<&'a str, String> {
-    let mut environment = BTreeMap::from([
+    let mut environment = sort::map([
         ("HOME", container.user.home.clone()),
         ("HOSTNAME", view.hostname().into()),
         ("PATH", DEFAULT_PATH.into()),

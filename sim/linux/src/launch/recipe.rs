@@ -1,16 +1,11 @@
 //! The description of a role's program, from which each of its nodes starts.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Debug,
-    io,
-    path::Path,
-    rc::Rc,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt::Debug, io, path::Path, rc::Rc, sync::Arc, time::Duration};
 
-use harness::guest::{InodeKind, ROOT, Volume, WaitLoops};
+use harness::{
+    guest::{InodeKind, ROOT, Volume, WaitLoops},
+    low_level::sort,
+};
 use sim_image::{
     container::{Container, Settings},
     host::{
@@ -346,7 +341,7 @@ impl Recipe {
         }
 
         let mut entries =
-            BTreeSet::from_iter(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
+            sort::set(paths.iter().filter_map(|path| temporary_entry(path.to_str()?)));
         entries.extend(texts.into_iter().flat_map(|text| temporary_entries(text)));
         entries.extend(self.aliases.project().map(|_| PROJECT.into()));
         entries.into_iter().collect()
@@ -356,7 +351,7 @@ impl Recipe {
 /// Returns the variables that a program of the host has before the user's own.
 fn host_environment(executable: &str) -> BTreeMap<&'static str, String> {
     let directory = executable.rsplit_once('/').map_or("", |(directory, _)| directory);
-    BTreeMap::from([
+    sort::map([
         ("HOME", ROOT.to_owned()),
         ("LANG", "C.UTF-8".into()),
         ("PATH", format!("{DEFAULT_PATH}:{directory}:{USER_PROGRAMS}")),

@@ -3,11 +3,11 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
     rc::{Rc, Weak},
     sync::{Mutex, PoisonError},
 };
 
+use litemap::LiteMap;
 use nix::{
     sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity},
     unistd::Pid,
@@ -16,7 +16,7 @@ use nix::{
 const THIS_THREAD: Pid = Pid::from_raw(0);
 
 /// The number of this process's runs on each core.
-static RUNS: Mutex<BTreeMap<usize, usize>> = Mutex::new(BTreeMap::new());
+static RUNS: Mutex<LiteMap<usize, usize>> = Mutex::new(LiteMap::new());
 
 thread_local! {
     static CURRENT: RefCell<Weak<Binding>> = const { RefCell::new(Weak::new()) };

@@ -1,12 +1,12 @@
 //! The analyses of executable files, which are kept in memory and on the disk.
 
 use std::{
-    collections::BTreeMap,
     fs,
     os::unix::fs::MetadataExt as _,
     sync::{Arc, Mutex, PoisonError},
 };
 
+use litemap::LiteMap;
 use sim_image::host::cache::{CacheEntry, EntryKind};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -19,8 +19,8 @@ const MAX_ANALYSES: usize = 512;
 type Version = (u64, u64, u64, i64, i64);
 
 struct Known<T> {
-    hashes: BTreeMap<Version, u64>,
-    by_hash: BTreeMap<u64, Arc<T>>,
+    hashes: LiteMap<Version, u64>,
+    by_hash: LiteMap<u64, Arc<T>>,
 }
 
 /// The analyses of one kind.
@@ -45,7 +45,7 @@ impl<T> Analyses<T> {
         encode: fn(&T) -> Vec<u8>,
         decode: fn(&[u8]) -> Option<T>,
     ) -> Self {
-        let known = Mutex::new(Known { hashes: BTreeMap::new(), by_hash: BTreeMap::new() });
+        let known = Mutex::new(Known { hashes: LiteMap::new(), by_hash: LiteMap::new() });
         Self { kind, analyze, encode, decode, known }
     }
 

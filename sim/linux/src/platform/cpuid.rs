@@ -5,10 +5,10 @@
 
 use std::{
     arch::x86_64::__cpuid_count,
-    collections::BTreeMap,
     sync::{Mutex, PoisonError},
 };
 
+use litemap::LiteMap;
 use zerocopy::FromBytes;
 
 use crate::abi::padded;
@@ -92,7 +92,7 @@ const fn bits(numbers: &[u32]) -> u32 {
 
 /// Returns the host's answer, through a cache. In a virtual machine the real instruction is slow.
 pub(super) fn host(leaf: u32, subleaf: u32) -> [u32; 4] {
-    static ANSWERS: Mutex<BTreeMap<(u32, u32), [u32; 4]>> = Mutex::new(BTreeMap::new());
+    static ANSWERS: Mutex<LiteMap<(u32, u32), [u32; 4]>> = Mutex::new(LiteMap::new());
 
     let mut answers = ANSWERS.lock().unwrap_or_else(PoisonError::into_inner);
     *answers.entry((leaf, subleaf)).or_insert_with(|| {

@@ -3,9 +3,10 @@
 //! A fork of its process is stepped and then killed, so the thread itself does not move. The copy makes no system call, and ends before it
 //! would write to memory that it shares with the original.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
 use libc::{FUTEX_CMD_MASK, FUTEX_WAKE};
+use litemap::LiteMap;
 use syscalls::Sysno;
 
 use super::{
@@ -79,7 +80,7 @@ struct Lookahead<'a> {
     /// The highest stack pointer so far. Lower frames are newer than the stall, so no other thread knows them.
     outermost_frame: u64,
     /// By the address of a function.
-    allocators: BTreeMap<u64, Option<RequestedBytes>>,
+    allocators: LiteMap<u64, Option<RequestedBytes>>,
     allocation: Option<Allocation>,
     /// The memory that the copy has allocated. In the real process, another thread may get the same.
     allocated: Vec<Range<u64>>,
@@ -111,7 +112,7 @@ pub(super) fn look_ahead(
         registers: copy.registers,
         mappings: writable_mappings(&copy).unwrap_or_default(),
         outermost_frame: copy.registers.rsp,
-        allocators: BTreeMap::new(),
+        allocators: LiteMap::new(),
         allocation: None,
         allocated: Vec::new(),
         foreseen: Vec::new(),

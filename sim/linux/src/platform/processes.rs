@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use litemap::LiteMap;
+
 use super::{live_thread::LiveThread, ptrace::RealThread, shared_memory::Memories};
 use crate::code::{PythonExports, Symbols};
 
@@ -20,9 +22,9 @@ pub(super) struct Processes {
     /// The leaders of the processes that use the address space of another, as after a vfork.
     pub(super) borrowers: BTreeSet<RealThread>,
     /// The symbols that reports have needed, by the paths of their modules and the starts of their mappings.
-    pub(super) symbols: RefCell<BTreeMap<(String, u64), Rc<Symbols>>>,
+    pub(super) symbols: RefCell<LiteMap<(String, u64), Rc<Symbols>>>,
     /// Whether the files that reports have met are CPython, by their paths and their names. A process's own has one path for all.
-    pub(super) python_exports: RefCell<BTreeMap<(String, String), Option<PythonExports>>>,
+    pub(super) python_exports: RefCell<LiteMap<(String, String), Option<PythonExports>>>,
     /// The CPU time of the processes that have ended.
     past_cpu_time: Duration,
 }

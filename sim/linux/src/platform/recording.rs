@@ -5,13 +5,13 @@
 //! [playback](super::playback) finds that they do the same again.
 
 use std::{
-    collections::BTreeMap,
     hash::{Hash, Hasher},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use libc::c_int;
+use litemap::LiteMap;
 use nix::errno::Errno;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -135,13 +135,13 @@ pub(crate) struct Record {
     bytes: usize,
 
     /// The index of each process's present program, and that of the program whose turn it is.
-    running: BTreeMap<Id, usize>,
+    running: LiteMap<Id, usize>,
     program: usize,
     time: Duration,
     /// The instruction before which each thread's latest turn has stopped.
-    pending_instructions: BTreeMap<Handle, Option<u64>>,
+    pending_instructions: LiteMap<Handle, Option<u64>>,
     /// The handles that stand for System V segments, by their inodes.
-    segments: BTreeMap<u64, Handle>,
+    segments: LiteMap<u64, Handle>,
 }
 
 impl Record {

@@ -1,7 +1,6 @@
 //! Real memory that the supervisor shares with the processes that map it.
 
 use std::{
-    collections::BTreeMap,
     fs::File,
     io,
     ops::Range,
@@ -12,6 +11,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use litemap::LiteMap;
 use rustix::{
     fs::{MemfdFlags, SeekFrom, memfd_create, seek},
     io::Errno,
@@ -25,7 +25,7 @@ const BLOCK_BYTES: u64 = 512;
 pub(crate) struct SharedMemory(Arc<File>);
 
 /// The memories of a node, by their handles.
-pub(super) type Memories = BTreeMap<u32, SharedMemory>;
+pub(super) type Memories = LiteMap<u32, SharedMemory>;
 
 /// The means to measure a memory from another thread. It does not keep that alive.
 pub(super) struct MemoryGauge(Weak<File>);

@@ -2,9 +2,10 @@
 
 use std::{
     cell::{RefCell, RefMut},
-    collections::BTreeMap,
     rc::Rc,
 };
+
+use litemap::LiteMap;
 
 use super::stalls::{breakpoints::Breakpoints, passes::ThreadPlaces};
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
 pub(crate) struct Tasks {
     places: ByThread<ThreadPlaces>,
     /// By process. Those that have one memory, as after a vfork, share them.
-    breakpoints: BTreeMap<Id, Rc<RefCell<Breakpoints>>>,
+    breakpoints: LiteMap<Id, Rc<RefCell<Breakpoints>>>,
 }
 
 impl Tasks {

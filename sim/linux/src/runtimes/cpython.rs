@@ -1,7 +1,6 @@
 //! CPython, whose places are the lines that `tracer.py` reports.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use syscalls::Sysno;
 
 use crate::{
@@ -114,7 +113,7 @@ pub(crate) fn attach_python_tracer(kernel: &mut Kernel, races: &mut Races, new_t
 #[derive(Default)]
 pub(crate) struct PythonTracers {
     /// The revision of the lines that each process has seen.
-    revisions: BTreeMap<Id, u64>,
+    revisions: LiteMap<Id, u64>,
 }
 
 impl PythonTracers {

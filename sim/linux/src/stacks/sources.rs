@@ -1,8 +1,7 @@
 //! The text of the source lines that frames name.
 
-use std::collections::BTreeMap;
-
 use harness::low_level::text::one_line;
+use litemap::LiteMap;
 
 use super::{
     files::{can_look_up_freely, read_source},
@@ -26,7 +25,7 @@ pub(crate) fn quoted(text: &str) -> Option<String> {
 
 /// The lines of the files that traced lines have needed, by path.
 #[derive(Default)]
-pub(crate) struct Sources(BTreeMap<String, Vec<String>>);
+pub(crate) struct Sources(LiteMap<String, Vec<String>>);
 
 impl Sources {
     /// Returns the text of a traced frame's line, or of a later one, if the source is at hand.

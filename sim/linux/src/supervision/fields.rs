@@ -1,13 +1,12 @@
 //! The lines of `NAME=VALUE` words in which scenarios describe places in a program.
 
-use std::collections::BTreeMap;
-
 use harness::low_level::text::quoted;
+use litemap::LiteMap;
 
 const MAX_SHOWN_CHARS: usize = 160;
 
 /// The fields of a line that have not been read yet.
-pub(super) struct Fields<'a>(BTreeMap<String, &'a str>);
+pub(super) struct Fields<'a>(LiteMap<String, &'a str>);
 
 impl<'a> Fields<'a> {
     /// Parses a line that describes a `subject`. `read` must take all its fields.
@@ -19,7 +18,7 @@ impl<'a> Fields<'a> {
         let shown: String = line.chars().take(MAX_SHOWN_CHARS).collect();
         let invalid = |cause: &str| format!("the {subject} {shown:?} is invalid: {cause}");
 
-        let mut fields = Self(BTreeMap::new());
+        let mut fields = Self(LiteMap::new());
         for word in line.split_whitespace() {
             let (name, value) =
                 word.split_once('=').ok_or_else(|| invalid("each word must be NAME=VALUE"))?;

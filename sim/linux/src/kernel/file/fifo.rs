@@ -2,10 +2,10 @@
 
 use std::{
     cell::Cell,
-    collections::BTreeMap,
     rc::{Rc, Weak},
 };
 
+use litemap::LiteMap;
 use nix::errno::Errno;
 
 use super::interface::{Context, File};
@@ -59,7 +59,7 @@ impl Shared {
 
 /// The named pipes that are open.
 #[derive(Default)]
-pub(crate) struct Fifos(BTreeMap<FileKey, Weak<Shared>>);
+pub(crate) struct Fifos(LiteMap<FileKey, Weak<Shared>>);
 
 impl Fifos {
     pub(crate) fn open(&mut self, file: OwnFile, flags: OFlag) -> Result<Fifo, Errno> {

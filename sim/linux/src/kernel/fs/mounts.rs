@@ -7,9 +7,10 @@
 //! | A volume that other nodes mount too | A volume of the run, which the faults of its latest user reach |
 //! | All others | The node's volume, whose base has the image and the bind mounts |
 
-use std::{collections::BTreeMap, io, rc::Rc, sync::Arc};
+use std::{io, rc::Rc, sync::Arc};
 
 use harness::guest::{BaseTree as _, InodeKind, Volume};
+use litemap::LiteMap;
 use sim_image::{
     container::{Container, Storage},
     root::Root,
@@ -30,9 +31,9 @@ pub(crate) struct Mounts {
     /// One follows those that contain it.
     entries: Vec<MountEntry>,
     /// The base of each volume that has one.
-    bases: BTreeMap<Mount, Arc<Root>>,
+    bases: LiteMap<Mount, Arc<Root>>,
     /// The paths in the container of the host's files that have been mapped.
-    mapped_paths: BTreeMap<String, String>,
+    mapped_paths: LiteMap<String, String>,
 }
 
 impl Mounts {
@@ -50,7 +51,8 @@ impl Mounts {
         };
 
         let mut entries = Vec::new();
-        let mut bases = BTreeMap::from([(Mount::Data, container.root.clone())]);
+        let mut bases = LiteMap::new_vec();
+        bases.insert(Mount::Data, container.root.clone());
         let mut shared_names = Vec::new();
         for point in &container.mounts {
             let top = match &point.storage {
@@ -74,7 +76,7 @@ impl Mounts {
         let top = top(Mount::Temporary, memory, "");
         entries.push(MountEntry { path: SDK_DIRECTORY.into(), top, is_read_only: false });
         let mounts =
-            Self { container: container.clone(), entries, bases, mapped_paths: BTreeMap::new() };
+            Self { container: container.clone(), entries, bases, mapped_paths: LiteMap::new() };
 
         // If another node has put a file in the way, the program's own calls report that.
         for point in container.mounts.iter().filter(|point| !point.path.is_empty()) {

@@ -2,7 +2,6 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
     rc::{Rc, Weak},
     sync::Arc,
 };
@@ -11,6 +10,7 @@ use harness::{
     NodeId,
     guest::{IpHeader, Network, Stream},
 };
+use litemap::LiteMap;
 
 use super::{
     datagrams::{Datagram, Inbox, Receiver, UdpPort},
@@ -28,15 +28,15 @@ pub(crate) struct NetworkStack {
     hosts: Hosts,
     name_server: NameServer,
     network: Network,
-    tcp: BTreeMap<u16, Weak<TcpPort>>,
-    udp: BTreeMap<u16, Weak<UdpPort>>,
+    tcp: LiteMap<u16, Weak<TcpPort>>,
+    udp: LiteMap<u16, Weak<UdpPort>>,
     /// It decides which of the sockets that share a port a sender reaches.
     seed: u64,
 }
 
 /// Returns the port with a number, which `open` creates if no socket has it.
 fn find_or_open<T>(
-    ports: &mut BTreeMap<u16, Weak<T>>,
+    ports: &mut LiteMap<u16, Weak<T>>,
     number: u16,
     open: impl FnOnce() -> Rc<T>,
 ) -> Rc<T> {
@@ -55,8 +55,8 @@ impl NetworkStack {
             hosts: Hosts::new(launch),
             name_server: NameServer::new(launch),
             network,
-            tcp: BTreeMap::new(),
-            udp: BTreeMap::new(),
+            tcp: LiteMap::new(),
+            udp: LiteMap::new(),
             seed: launch.seed,
         }
     }

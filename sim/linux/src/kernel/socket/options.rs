@@ -1,7 +1,5 @@
 //! The options that a program sets on a socket.
 
-use std::collections::BTreeMap;
-
 use libc::{
     IP_ADD_MEMBERSHIP, IP_OPTIONS, IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, IPPROTO_UDP,
     IPV6_ADD_MEMBERSHIP, MCAST_JOIN_GROUP, SO_ACCEPTCONN, SO_DOMAIN, SO_ERROR, SO_LINGER,
@@ -9,6 +7,7 @@ use libc::{
     SO_SNDBUFFORCE, SO_SNDLOWAT, SO_SNDTIMEO, SO_TYPE, SO_ZEROCOPY, SOL_SOCKET, TCP_CONGESTION,
     TCP_ULP, UDP_GRO, UDP_SEGMENT, c_int,
 };
+use litemap::LiteMap;
 use nix::errno::Errno;
 use zerocopy::{FromBytes, IntoBytes as _};
 
@@ -32,7 +31,7 @@ const ALGORITHM_NAME_BYTES: usize = 16;
 pub(crate) struct Options {
     is_tcp: bool,
     /// The values that have been set, by level and name, as they read back.
-    values: BTreeMap<(c_int, c_int), Vec<u8>>,
+    values: LiteMap<(c_int, c_int), Vec<u8>>,
 }
 
 /// Returns whether an option turns on an offload, which programs try first and can do without.
@@ -120,7 +119,7 @@ fn parse_number(
 
 impl Options {
     pub(super) fn new(is_tcp: bool) -> Self {
-        Self { is_tcp, values: BTreeMap::new() }
+        Self { is_tcp, values: LiteMap::new() }
     }
 
     /// Returns the options that a connection inherits from this Unix listener. One of TCP inherits all.

@@ -2,6 +2,7 @@
 //!
 //! A stopped thread keeps its state, and only gets no turn. So its call goes on where it was, with the same deadline.
 
+use harness::low_level::sort;
 use libc::{
     SI_KERNEL, SIG_IGN, SIGCHLD, SIGCONT, SIGHUP, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, W_STOPCODE,
     c_int,
@@ -87,7 +88,7 @@ impl Threads {
         let stopped = self.threads.values().filter(|thread| thread.is_stopped());
         let mut groups =
             Vec::from_iter(stopped.map(|thread| self.processes[&thread.process].group));
-        groups.sort_unstable();
+        sort::ascending(&mut groups);
         groups.dedup();
         groups.retain(|group| !self.is_orphaned(*group));
         groups

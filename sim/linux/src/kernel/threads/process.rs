@@ -1,9 +1,10 @@
 //! A process: the resources and the attributes that its threads share.
 
-use std::{cell::Cell, collections::BTreeMap, rc::Rc};
+use std::{cell::Cell, rc::Rc};
 
 use harness::guest::ROOT;
 use libc::{SIG_DFL, SIG_IGN, SIGCHLD, SIGCONT, SIGURG, SIGWINCH, c_int, mode_t};
+use litemap::LiteMap;
 use zerocopy::FromZeros as _;
 
 use super::{limits::Limits, thread::ThreadAttributes, timers::PosixTimer};
@@ -29,7 +30,7 @@ pub(crate) struct Process {
     pub(crate) memory: AddressSpace,
     pub(crate) limits: Limits,
     pub(crate) alarm: Timer,
-    pub(crate) timers: BTreeMap<c_int, PosixTimer>,
+    pub(crate) timers: LiteMap<c_int, PosixTimer>,
 
     pub(crate) directory: Anchor,
     pub(crate) umask: mode_t,
@@ -67,7 +68,7 @@ pub(crate) struct Process {
     /// The CPU time of its threads, and of the children for which it has waited, in nanoseconds.
     pub(super) cpu_time: u64,
     pub(super) children_cpu_time: u64,
-    pub(super) actions: BTreeMap<c_int, SignalAction>,
+    pub(super) actions: LiteMap<c_int, SignalAction>,
     pub(super) pending: SignalQueue,
 }
 
@@ -79,7 +80,7 @@ impl Process {
             memory: AddressSpace::default(),
             limits: Limits::default(),
             alarm: Timer::default(),
-            timers: BTreeMap::new(),
+            timers: LiteMap::new(),
             directory: Anchor::Fixed(ROOT.into()),
             umask: 0o022,
             group,
@@ -101,7 +102,7 @@ impl Process {
             has_ended: Rc::default(),
             cpu_time: 0,
             children_cpu_time: 0,
-            actions: BTreeMap::new(),
+            actions: LiteMap::new(),
             pending: SignalQueue::default(),
         }
     }
@@ -113,7 +114,7 @@ impl Process {
             memory: self.memory.fork(),
             limits: self.limits.clone(),
             alarm: Timer::default(),
-            timers: BTreeMap::new(),
+            timers: LiteMap::new(),
             directory: self.directory.clone(),
             umask: self.umask,
             group: self.group,

@@ -1,8 +1,7 @@
 //! The mappings of a process that a fork does not copy as a snapshot needs them.
 
-use std::collections::BTreeMap;
-
 use libc::{MADV_DOFORK, MADV_DONTFORK, MADV_KEEPONFORK, MADV_WIPEONFORK, c_int};
+use litemap::LiteMap;
 
 use crate::platform::processes::Handle;
 
@@ -34,7 +33,7 @@ pub(super) struct MemoryLayout {
 impl MemoryLayout {
     /// Reads a process's `smaps`, given the node's memories by their inodes. Returns `None` if a copy of the process would
     /// share memory with the original.
-    pub(super) fn parse(smaps: &str, memories: &BTreeMap<u64, Handle>) -> Option<Self> {
+    pub(super) fn parse(smaps: &str, memories: &LiteMap<u64, Handle>) -> Option<Self> {
         let mut layout = Self::default();
         let mut heading = "";
         for line in smaps.lines() {
@@ -50,7 +49,7 @@ impl MemoryLayout {
         Some(layout)
     }
 
-    fn add(&mut self, heading: &str, flags: &str, memories: &BTreeMap<u64, Handle>) -> Option<()> {
+    fn add(&mut self, heading: &str, flags: &str, memories: &LiteMap<u64, Handle>) -> Option<()> {
         let hex = |text| u64::from_str_radix(text, 16).ok();
         let has = |flag| flags.split_whitespace().any(|it| it == flag);
         let fields = Vec::from_iter(heading.split_whitespace());

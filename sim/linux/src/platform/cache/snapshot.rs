@@ -1,11 +1,10 @@
 //! The state of a node's processes: a [template](Template) of each, and all that a fork drops or shares.
 
-use std::collections::BTreeMap;
-
 use libc::{
     CLONE_FILES, CLONE_FS, CLONE_SIGHAND, CLONE_THREAD, CLONE_VM, MAP_FIXED, MAP_SHARED, O_RDONLY,
     O_RDWR, c_int,
 };
+use litemap::LiteMap;
 use nix::errno::Errno;
 use syscalls::Sysno;
 
@@ -191,7 +190,7 @@ impl SavedProcess {
 #[derive(Default)]
 pub(in crate::platform) struct Snapshot {
     processes: Vec<SavedProcess>,
-    memories: BTreeMap<Handle, SavedMemory>,
+    memories: LiteMap<Handle, SavedMemory>,
 }
 
 impl Snapshot {
@@ -203,7 +202,7 @@ impl Snapshot {
         }
 
         let mut snapshot = Self::default();
-        let mut inodes = BTreeMap::new();
+        let mut inodes = LiteMap::new();
         for (handle, memory) in &real.memories {
             snapshot.memories.insert(*handle, SavedMemory::save(memory).ok()?);
             inodes.insert(memory.inode().ok()?, *handle);

@@ -4,6 +4,8 @@
 //! have the same address, and one writes. Most stalls reorder several such pairs, so each has a cost, and the report shows the cheapest:
 //! the pair that is nearest to the stall, and is about data rather than the lock around it.
 
+use harness::low_level::sort;
+
 use crate::{
     abi::Id,
     code::{Access, Frame, Origin},
@@ -208,7 +210,7 @@ impl ConflictSearch {
             });
         }
 
-        uses.sort_by_key(|delayed| {
+        sort::by_key(&mut uses, |delayed| {
             (!delayed.is_prominent, delayed.region == Region::Stack, delayed.cost(None))
         });
         Self { process, uses, best_cost: u32::MAX }

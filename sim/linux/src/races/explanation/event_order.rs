@@ -5,12 +5,9 @@
 //! A loop keeps its timers to itself, and shows the next one only as the timeout of its wait. If the loop's own thread stalls, that
 //! wait does not time out: the loop finds the timer due, and its next wait has another deadline.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    ops::RangeInclusive,
-    rc::Weak,
-};
+use std::{collections::BTreeSet, fmt, ops::RangeInclusive, rc::Weak};
+
+use litemap::LiteMap;
 
 use crate::{abi::Id, kernel::file::description::Description};
 
@@ -157,8 +154,8 @@ impl OpenStall {
 /// Both maps are by thread.
 #[derive(Default)]
 pub(crate) struct EventOrder {
-    pub(crate) loops: BTreeMap<Id, EventLoop>,
-    pub(crate) delays: BTreeMap<Id, OpenStall>,
+    pub(crate) loops: LiteMap<Id, EventLoop>,
+    pub(crate) delays: LiteMap<Id, OpenStall>,
     /// The epolls on which a thread other than the main one has waited, by the numbers of their descriptions.
     pub(crate) shared_epolls: BTreeSet<u64>,
 }

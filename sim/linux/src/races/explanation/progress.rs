@@ -103,7 +103,7 @@ impl Explanation {
 
         // The newest threads are the least likely to be a runtime's.
         let omitted = overtakers.len().saturating_sub(MAX_OVERTAKERS);
-        for text in overtakers.into_values().skip(omitted) {
+        for text in overtakers.values().skip(omitted) {
             kernel.recorder.note_order(NoteKind::Meanwhile(id), format!("meanwhile {text}"));
         }
         if omitted > 0 {

@@ -1,6 +1,6 @@
 //! The state from which a traced run explains its listed stalls.
 
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use super::{
     conflicts::{ConflictSearch, SearchBudget},
@@ -12,7 +12,7 @@ use crate::abi::Id;
 #[derive(Default)]
 pub(crate) struct Explanation {
     /// By stalled thread.
-    pub(super) intervals: BTreeMap<Id, Interval>,
+    pub(super) intervals: LiteMap<Id, Interval>,
     /// Whether the run has no stall, so that only its switches can explain it.
     pub(in crate::races) has_switches: bool,
     /// The latest thread that has run its own code.
@@ -25,7 +25,7 @@ pub(crate) struct Explanation {
 #[derive(Default)]
 pub(super) struct Interval {
     /// The threads that have run, with the place that each has reached.
-    pub(super) overtakers: BTreeMap<Id, String>,
+    pub(super) overtakers: LiteMap<Id, String>,
     pub(super) conflict: Option<Conflict>,
     /// For a stall at a line: the names around it, and the score of the conflict so far.
     pub(super) window: Option<(Window, u32)>,

@@ -2,7 +2,7 @@
 //!
 //! A tracer sees lines, and not the objects that they use. So two lines count as using one variable if they spell the same name.
 
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 /// The keywords and the commonest built-in names of both languages.
 const RESERVED: &str = "False None True and as assert async await boolean break case catch class cls continue def del do double elif else \
@@ -68,9 +68,9 @@ fn usage_before(rest: &str) -> NameUse {
 }
 
 /// Returns the names on a line, each with its strongest use.
-pub(crate) fn names_in(text: &str) -> BTreeMap<String, NameUse> {
+pub(crate) fn names_in(text: &str) -> LiteMap<String, NameUse> {
     let code = code_of(text);
-    let mut names = BTreeMap::new();
+    let mut names = LiteMap::new();
     let mut rest = code.as_str();
     while let Some(start) = rest.find(is_word) {
         let length = rest[start..].find(|letter| !is_word(letter)).unwrap_or(rest.len() - start);
@@ -119,7 +119,7 @@ struct Variable {
 
 /// The names around the line before which a thread stalls.
 #[derive(Default)]
-pub(crate) struct Window(BTreeMap<String, Variable>);
+pub(crate) struct Window(LiteMap<String, Variable>);
 
 impl Window {
     /// Adds the next line. A name that is used both before and after the stall is the likeliest subject of a race, so weights add up.

@@ -1,10 +1,8 @@
 //! The breakpoints in the memory of a process. A fork copies them with that memory.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    rc::Rc,
-};
+use std::{collections::BTreeMap, ops::Range, rc::Rc};
+
+use harness::low_level::sort;
 
 use super::{odds::Odds, strategy::SMALL_GROUP};
 use crate::{
@@ -277,7 +275,7 @@ impl Breakpoints {
         tracee: &Tracee,
         places: impl Iterator<Item = &'a Place>,
     ) {
-        let wanted: BTreeMap<_, _> = places.filter_map(|place| self.locate(place)).collect();
+        let wanted = sort::map(places.filter_map(|place| self.locate(place)));
         self.disarm(tracee, |address| !wanted.contains_key(&address));
         self.arm(tracee, wanted);
     }
@@ -331,7 +329,7 @@ impl Breakpoints {
     fn keep_only_dispatches(&mut self, tracee: &Tracee) {
         let others =
             self.drawn.iter().filter(|(_, breakpoint)| breakpoint.kind() != PointKind::Dispatch);
-        let others: BTreeSet<_> = others.map(|(address, _)| *address).collect();
+        let others = sort::set(others.map(|(address, _)| *address));
         self.disarm(tracee, |address| others.contains(&address));
     }
 

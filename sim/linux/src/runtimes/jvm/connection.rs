@@ -1,6 +1,6 @@
 //! The two streams between a debugger and its agent.
 
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use super::jdwp::{AgentPacket, Command, HANDSHAKE, take_packet};
 
@@ -10,7 +10,7 @@ pub(super) struct AgentConnection {
     pub(super) output: Vec<u8>,
     last_id: u32,
     /// The commands without a reply. The agent executes them in order.
-    in_flight: BTreeMap<u32, Command>,
+    in_flight: LiteMap<u32, Command>,
 }
 
 impl AgentConnection {
@@ -20,7 +20,7 @@ impl AgentConnection {
             input: Vec::new(),
             output: HANDSHAKE.into(),
             last_id: 0,
-            in_flight: BTreeMap::new(),
+            in_flight: LiteMap::new(),
         }
     }
 

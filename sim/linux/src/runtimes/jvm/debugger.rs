@@ -10,8 +10,10 @@
 //!
 //! No step depends on whether stalls are drawn, listed or explained, so a list of stalls repeats its run.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
+use harness::low_level::sort;
+use litemap::LiteMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use super::jdwp::JavaThread;
@@ -108,10 +110,10 @@ pub(crate) struct Debugger {
     paths: Vec<String>,
     roots: Roots,
     thread_class: Option<ClassId>,
-    classes: BTreeMap<ClassId, Class>,
-    methods: BTreeMap<MethodId, Method>,
+    classes: LiteMap<ClassId, Class>,
+    methods: LiteMap<MethodId, Method>,
     breakpoints: LineBreakpoints,
-    thread_names: BTreeMap<JavaThread, String>,
+    thread_names: LiteMap<JavaThread, String>,
     /// The latest stack that the agent has sent.
     stack: Vec<CodeLocation>,
 
@@ -134,10 +136,10 @@ impl Debugger {
             paths,
             roots: Roots::default(),
             thread_class: None,
-            classes: BTreeMap::new(),
-            methods: BTreeMap::new(),
+            classes: LiteMap::new(),
+            methods: LiteMap::new(),
             breakpoints: LineBreakpoints::default(),
-            thread_names: BTreeMap::new(),
+            thread_names: LiteMap::new(),
             stack: Vec::new(),
             stage: None,
             has_threads: false,
@@ -368,10 +370,10 @@ impl Debugger {
             let first = xxh3_64_with_seed(&[], self.renewals) % spent.len() as u64;
             spent.rotate_left(first as usize);
         }
-        spent.sort_by_key(|location| self.origin_of(location.method));
+        sort::by_key(&mut spent, |location| self.origin_of(location.method));
 
         let ranked = |class: &ClassId| Some((self.rank_in_sample(host, *class)?, *class));
-        let sample = BTreeSet::from_iter(self.classes.keys().filter_map(ranked));
+        let sample = sort::set(self.classes.keys().filter_map(ranked));
         let inspections = sample.into_iter().map(|(_, class)| DeferredStep::Inspect(class));
         self.do_next(inspections.chain(spent.into_iter().map(DeferredStep::Rearm)));
     }

@@ -2,6 +2,8 @@
 //!
 //! Each id has eight bytes, as in every JVM for x86-64.
 
+use harness::low_level::sort;
+
 pub(super) const HANDSHAKE: &[u8] = b"JDWP-Handshake";
 
 const HEADER_BYTES: usize = 11;
@@ -262,7 +264,7 @@ impl Reader<'_> {
         let _bounds = [self.long()?, self.long()?];
         let mut starts =
             self.list(|reader| Some(LineStart { offset: reader.long()?, line: reader.int()? }))?;
-        starts.sort();
+        sort::ascending(&mut starts);
         Some(starts)
     }
 

@@ -1,6 +1,6 @@
 //! The dump of its threads that a JVM prints at SIGQUIT.
 
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use super::classes::ClassName;
 use crate::{
@@ -74,7 +74,7 @@ fn holds(paragraph: &str, monitor: &str) -> bool {
 }
 
 /// Returns the threads that run code outside the runtime.
-pub(crate) fn parse(dump: &str) -> BTreeMap<Id, DumpedThread> {
+pub(crate) fn parse(dump: &str) -> LiteMap<Id, DumpedThread> {
     let paragraphs = Vec::from_iter(dump.split("\n\"").skip(1));
     let listed = Vec::from_iter(paragraphs.iter().filter_map(|text| {
         let text = text.split("\n\n").next()?;
@@ -93,7 +93,7 @@ pub(crate) fn parse(dump: &str) -> BTreeMap<Id, DumpedThread> {
         listed.iter().find(|(_, other)| holds(other, monitor))
     };
 
-    let mut threads = BTreeMap::new();
+    let mut threads = LiteMap::new();
     for (id, text) in &listed {
         let Some(thread) = parse_thread(text).filter(|thread| !thread.frames.is_empty()) else {
             continue;

@@ -1,5 +1,6 @@
 //! The calls on the user and the groups of a thread. Each on groups has the rules of the one on users, and shares its handler.
 
+use harness::low_level::sort;
 use libc::c_int;
 use nix::errno::Errno;
 
@@ -140,7 +141,7 @@ pub(crate) fn setgroups(kernel: &mut Kernel, count: u32, groups: UserPtr<u32>) -
     }
 
     let mut groups = kernel.load_array(groups, count as usize)?;
-    groups.sort_unstable();
+    sort::ascending(&mut groups);
     kernel.credentials_mut().groups = groups.into();
     OK
 }

@@ -2,12 +2,12 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
     rc::{Rc, Weak},
 };
 
 use harness::guest::Owner;
 use libc::c_int;
+use litemap::LiteMap;
 
 use super::discipline::Discipline;
 use crate::abi::{Id, WindowSize};
@@ -79,7 +79,7 @@ impl Terminal {
 #[derive(Default)]
 pub(crate) struct Terminals {
     /// An index is in use until both ends have closed.
-    by_index: BTreeMap<u32, Weak<RefCell<Terminal>>>,
+    by_index: LiteMap<u32, Weak<RefCell<Terminal>>>,
     events: Rc<RefCell<Vec<TerminalEvent>>>,
 }
 

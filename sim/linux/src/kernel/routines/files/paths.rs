@@ -1,6 +1,9 @@
 //! The resolution of the paths that a program names, and the files at them.
 
-use harness::guest::{InodeKind, Owner};
+use harness::{
+    guest::{InodeKind, Owner},
+    low_level::sort,
+};
 use libc::{S_IFCHR, S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG};
 use nix::errno::Errno;
 use sim_image::host::aliases::ALIAS_DIRECTORY;
@@ -287,7 +290,7 @@ impl Kernel {
         };
 
         if matches!(location, Location::System(_)) {
-            names.sort_by_cached_key(|name| (name.parse::<Id>().ok(), name.clone()));
+            sort::by_key(&mut names, |name| (name.parse::<Id>().ok(), name.clone()));
         }
         let directory = location.absolute();
         for name in names {
