@@ -1,6 +1,6 @@
 //! Runs a node's unmodified Linux programs as part of a simulation. This crate is internal to `programs`.
 //!
-//! Three nouns explain it:
+//! Four nouns explain it:
 //!
 //! - A *recipe* ([`launch`]) says what a node runs, and on which files.
 //! - The *supervisor* runs those processes under ptrace, one thread at a time. A seccomp filter stops a thread at each
@@ -8,6 +8,8 @@
 //! - The *kernel* emulates the call. Descriptors, files, sockets, clocks, futexes and signals exist only there, and the real
 //!   kernel sees no more than processes, threads and their mappings. A call that would block parks its thread, and is tried
 //!   again when something has changed.
+//! - The *instruments* observe the kernel, which knows none of them. `races` stalls threads, `runtimes` traces the lines of Python
+//!   and Java for that, `stacks` finds where a thread is, and `diagnostics` describes hangs and crashes.
 //!
 //! To add a system call, give it a row in `syscalls/table.rs` and a function in `syscalls/handlers`.
 
