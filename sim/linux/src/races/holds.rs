@@ -1,4 +1,4 @@
-//! The start and the end of the stall of a [late thread](crate::races::stalls::delays).
+//! The start and the end of the stall of a [late thread](super::stalls::delays).
 
 use super::{
     stalls::delays::{Delays, Hold, MomentKind},

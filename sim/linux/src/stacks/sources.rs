@@ -45,8 +45,8 @@ impl Sources {
         self.0[&line.file].get(index).cloned()
     }
 
-    /// Returns the lines that follow [`with_caller`](super::frames::with_caller): the source text, and the project's outermost frame if that is a further one. In
-    /// the thread of a test, that is the test itself.
+    /// Returns the lines that follow [`with_caller`](super::frames::with_caller): the source text, and the project's outermost frame if
+    /// that is a further one. In the thread of a test, that is the test itself.
     pub(crate) fn quote_stack(&self, namespace: &Namespace, frames: &[Frame]) -> Vec<String> {
         let own = own_frames(frames);
         let mut lines = Vec::from_iter(own.first().and_then(|frame| self.quote(namespace, frame)));

@@ -1,4 +1,4 @@
-//! The [conflicts](crate::races::explanation::conflicts) of stalls in compiled code. Their search leaves no trace in the run.
+//! The [conflicts](super::conflicts) of stalls in compiled code. Their search leaves no trace in the run.
 
 use harness::low_level::text::one_line;
 

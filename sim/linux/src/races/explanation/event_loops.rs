@@ -1,4 +1,4 @@
-//! The names of [the two events](crate::races::explanation::event_order) whose order a stall has decided. Finding them only
+//! The names of [the two events](super::event_order) whose order a stall has decided. Finding them only
 //! reads, so an explained run is the same as any other.
 //!
 //! An event loop is the main thread of a process, with an epoll of its own. Other threads that wait on one belong to a runtime, such as

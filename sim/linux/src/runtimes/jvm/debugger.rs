@@ -80,14 +80,14 @@ struct Method {
 
 /// A thread at a breakpoint.
 #[derive(Clone, Copy)]
-struct ThreadAtBreakpoint {
+struct LineHit {
     thread: Id,
     java_thread: JavaThread,
     location: CodeLocation,
 }
 
 /// A step that needs the replies to all earlier commands.
-enum DeferredStep {
+enum Followup {
     Send(Command),
     Handle(AgentEvent, Id),
     /// Requests the class that calls `Thread.start`, by the latest stack.
@@ -97,13 +97,13 @@ enum DeferredStep {
     Inspect(ClassId),
     Expand(MethodId),
     Rearm(CodeLocation),
-    Report(ThreadAtBreakpoint),
-    Stall(ThreadAtBreakpoint),
+    Report(LineHit),
+    Stall(LineHit),
 }
 
 pub(crate) struct Debugger {
     connection: AgentConnection,
-    tasks: VecDeque<DeferredStep>,
+    tasks: VecDeque<Followup>,
     credit: Credit,
 
     /// The words of the command line that may be directories of classes.
@@ -177,7 +177,7 @@ impl Debugger {
     fn begin_period(&mut self) {
         self.turns = 0;
         self.credit.earn();
-        self.tasks.push_back(DeferredStep::Renew);
+        self.tasks.push_back(Followup::Renew);
     }
 
     /// Handles some bytes of the agent, and does what is due. An event among them is that of the thread `reporter`.
@@ -192,8 +192,8 @@ impl Debugger {
                 AgentPacket::Event { event, resumption } => {
                     // The report of a breakpoint decides when its thread goes on.
                     let is_report = matches!(event, Some(AgentEvent::Breakpoint { .. }));
-                    self.tasks.extend(event.map(|event| DeferredStep::Handle(event, reporter)));
-                    self.tasks.extend(resumption.filter(|_| !is_report).map(DeferredStep::Send));
+                    self.tasks.extend(event.map(|event| Followup::Handle(event, reporter)));
+                    self.tasks.extend(resumption.filter(|_| !is_report).map(Followup::Send));
                 }
             }
         }
@@ -219,48 +219,45 @@ impl Debugger {
     /// Makes some tasks the next, in their order.
     fn do_next(
         &mut self,
-        tasks: impl IntoIterator<Item = DeferredStep, IntoIter: DoubleEndedIterator>,
+        tasks: impl IntoIterator<Item = Followup, IntoIter: DoubleEndedIterator>,
     ) {
         for task in tasks.into_iter().rev() {
             self.tasks.push_front(task);
         }
     }
 
-    fn perform(&mut self, host: &mut impl Host, task: DeferredStep) {
+    fn perform(&mut self, host: &mut impl Host, task: Followup) {
         match task {
-            DeferredStep::Send(command) => self.send(command),
-            DeferredStep::Handle(AgentEvent::Start, _) => {
+            Followup::Send(command) => self.send(command),
+            Followup::Handle(AgentEvent::Start, _) => {
                 self.send(Command::ClassPaths);
                 self.send(Command::ClassesBySignature(THREAD_CLASS));
             }
-            DeferredStep::Handle(AgentEvent::NewClass { class, signature }, _) => {
+            Followup::Handle(AgentEvent::NewClass { class, signature }, _) => {
                 self.add_class(host, class, &signature);
                 if self.rank_in_sample(host, class).is_some() {
                     self.inspect(class);
                 }
             }
-            DeferredStep::Handle(
-                AgentEvent::Breakpoint { thread: java_thread, location },
-                thread,
-            ) => {
-                self.handle_hit(ThreadAtBreakpoint { thread, java_thread, location });
+            Followup::Handle(AgentEvent::Breakpoint { thread: java_thread, location }, thread) => {
+                self.handle_hit(LineHit { thread, java_thread, location });
             }
-            DeferredStep::IdentifyStarter => {
+            Followup::IdentifyStarter => {
                 self.send_all(
                     self.stack.get(1).map(|caller| Command::Signature(caller.method.class)),
                 );
             }
-            DeferredStep::StartThread(parent) => self.handle_thread_start(parent),
-            DeferredStep::Renew => self.renew(host),
-            DeferredStep::Inspect(class) => self.inspect(class),
-            DeferredStep::Expand(method) => self.expand(method),
-            DeferredStep::Rearm(location) => {
+            Followup::StartThread(parent) => self.handle_thread_start(parent),
+            Followup::Renew => self.renew(host),
+            Followup::Inspect(class) => self.inspect(class),
+            Followup::Expand(method) => self.expand(method),
+            Followup::Rearm(location) => {
                 if self.credit.is_left() {
                     self.arm(location);
                 }
             }
-            DeferredStep::Report(hit) => self.report(host, hit),
-            DeferredStep::Stall(hit) => {
+            Followup::Report(hit) => self.report(host, hit),
+            Followup::Stall(hit) => {
                 let stack = self.stack.iter().filter_map(|location| self.frame_at(*location));
                 host.stall(hit.thread, hit.java_thread, stack.collect());
             }
@@ -315,8 +312,7 @@ impl Debugger {
             Command::Name(thread) => _ = self.thread_names.insert(thread, body.string()?),
             Command::Frames(_) => {
                 self.stack = body.frames().unwrap_or_default();
-                let methods =
-                    self.stack.iter().map(|location| DeferredStep::Expand(location.method));
+                let methods = self.stack.iter().map(|location| Followup::Expand(location.method));
                 self.do_next(Vec::from_iter(methods));
             }
             Command::WatchClasses(_)
@@ -360,7 +356,7 @@ impl Debugger {
         if !std::mem::replace(&mut self.watches_classes, true) {
             self.send(Command::WatchClasses(RUNTIME_PACKAGES));
             self.send(Command::AllClasses);
-            return self.do_next([DeferredStep::Renew]);
+            return self.do_next([Followup::Renew]);
         }
 
         // The credit may end before these tasks do, so each renewal takes them in another order.
@@ -374,8 +370,8 @@ impl Debugger {
 
         let ranked = |class: &ClassId| Some((self.rank_in_sample(host, *class)?, *class));
         let sample = sort::set(self.classes.keys().filter_map(ranked));
-        let inspections = sample.into_iter().map(|(_, class)| DeferredStep::Inspect(class));
-        self.do_next(inspections.chain(spent.into_iter().map(DeferredStep::Rearm)));
+        let inspections = sample.into_iter().map(|(_, class)| Followup::Inspect(class));
+        self.do_next(inspections.chain(spent.into_iter().map(Followup::Rearm)));
     }
 
     fn inspect(&mut self, id: ClassId) {
@@ -424,20 +420,17 @@ impl Debugger {
 
 /// The passes of breakpoints.
 impl Debugger {
-    fn handle_hit(&mut self, hit: ThreadAtBreakpoint) {
+    fn handle_hit(&mut self, hit: LineHit) {
         let thread = hit.java_thread;
         if Some(hit.location.method.class) == self.thread_class {
-            self.do_next([DeferredStep::StartThread(thread)]);
+            self.do_next([Followup::StartThread(thread)]);
             if !self.has_threads {
-                self.do_next([
-                    DeferredStep::Send(Command::Frames(thread)),
-                    DeferredStep::IdentifyStarter,
-                ]);
+                self.do_next([Followup::Send(Command::Frames(thread)), Followup::IdentifyStarter]);
             }
             return;
         }
 
-        self.do_next([DeferredStep::Expand(hit.location.method), DeferredStep::Report(hit)]);
+        self.do_next([Followup::Expand(hit.location.method), Followup::Report(hit)]);
         if !self.thread_names.contains_key(&thread) {
             // It may have entered its outer methods before they had breakpoints.
             self.send(Command::Name(thread));
@@ -450,13 +443,9 @@ impl Debugger {
             self.credit = Credit::FULL;
         }
 
-        let resumption = DeferredStep::Send(Command::Resume(parent));
+        let resumption = Followup::Send(Command::Resume(parent));
         if self.has_threads && self.credit.is_left() {
-            self.do_next([
-                DeferredStep::Renew,
-                DeferredStep::Send(Command::Frames(parent)),
-                resumption,
-            ]);
+            self.do_next([Followup::Renew, Followup::Send(Command::Frames(parent)), resumption]);
         } else {
             self.do_next([resumption]);
         }
@@ -472,8 +461,8 @@ impl Debugger {
         Some(Frame::at_line(Some(function), path, start.line, class.origin))
     }
 
-    fn report(&mut self, host: &mut impl Host, hit: ThreadAtBreakpoint) {
-        let ThreadAtBreakpoint { thread, java_thread, location } = hit;
+    fn report(&mut self, host: &mut impl Host, hit: LineHit) {
+        let LineHit { thread, java_thread, location } = hit;
         let origin = self.origin_of(location.method);
         let method = self.methods.get(&location.method);
         let is_place = method.is_some_and(|method| method.places.contains(&location.offset));
@@ -500,7 +489,7 @@ impl Debugger {
 
         if verdict == Verdict::Stalls {
             self.send(Command::Frames(java_thread));
-            self.do_next([DeferredStep::Stall(hit)]);
+            self.do_next([Followup::Stall(hit)]);
         } else {
             self.resume(java_thread);
         }
