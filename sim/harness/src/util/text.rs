@@ -8,7 +8,10 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm, core::Word};
+use textwrap::{
+    Options, WordSeparator, WordSplitter, WrapAlgorithm, core::Word,
+    wrap_algorithms::wrap_first_fit,
+};
 
 /// The width to assume when there is no terminal.
 const DEFAULT_WIDTH: usize = 80;
@@ -46,25 +49,30 @@ pub fn wrapped(line: &str, width: usize, indent: usize) -> String {
     let words = line.trim_start();
     let first_indent = &line[..line.len() - words.len()];
     let indent = " ".repeat(indent);
-    let options = wrapping(width).initial_indent(first_indent).subsequent_indent(&indent);
+
+    // Lines break only at spaces, so that a path or a flag can be copied. The defaults depend on the features of `textwrap`.
+    let options = Options::new(width)
+        .initial_indent(first_indent)
+        .subsequent_indent(&indent)
+        .break_words(false)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
     textwrap::fill(words, options).trim_end().to_owned() + "\n"
 }
 
 /// Joins items with commas, and wraps between items at `width`. An item longer than a line is word-wrapped.
 pub fn listed(items: &[String], width: usize) -> String {
-    let at_commas =
-        WordSeparator::Custom(|line| Box::new(line.split_inclusive(", ").map(Word::from)));
-    let lines = textwrap::fill(&items.join(", "), wrapping(width).word_separator(at_commas));
-    lines.lines().map(|line| wrapped(line, width, 2)).collect::<String>().trim_end().to_string()
-}
+    let comma = |index| if index + 1 < items.len() { "," } else { "" };
+    let items: Vec<String> =
+        items.iter().enumerate().map(|(index, item)| format!("{item}{} ", comma(index))).collect();
+    let words: Vec<Word<'_>> = items.iter().map(|item| Word::from(item)).collect();
 
-/// Lines break only at spaces, so that a path or a flag can be copied. No default is left to the features of `textwrap`.
-fn wrapping<'a>(width: usize) -> Options<'a> {
-    Options::new(width)
-        .break_words(false)
-        .word_separator(WordSeparator::AsciiSpace)
-        .word_splitter(WordSplitter::NoHyphenation)
-        .wrap_algorithm(WrapAlgorithm::FirstFit)
+    let lines = wrap_first_fit(&words, &[width as f64]).into_iter().map(|line| {
+        let items: Vec<&str> = line.iter().map(|item| item.word).collect();
+        wrapped(&items.join(" "), width, 2)
+    });
+    lines.collect::<String>().trim_end().to_string()
 }
 
 /// The maximum number of characters shown of a key or value.
