@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf, sync::Arc};
 
 use harness::{
     guest::{BaseTree as _, InodeKind, Owner},
-    low_level::text::excerpt,
+    low_level::{sort, text::excerpt},
 };
 
 pub use super::voidstar::SDK_FILE;
@@ -214,7 +214,9 @@ impl Settings {
             return Err(format!("it has more than {MAX_MOUNTS} mounts and volumes"));
         }
 
-        mounts.sort_by_key(|mount| mount.target.split('/').filter(|it| !it.is_empty()).count());
+        sort::by_key(&mut mounts, |mount| {
+            mount.target.split('/').filter(|it| !it.is_empty()).count()
+        });
         Ok(mounts)
     }
 
@@ -247,7 +249,7 @@ impl Settings {
                 .map_err(|cause| format!("the mount at {target}: {cause}"))?;
             points.extend(point);
         }
-        points.sort_by_key(|point| point.path.len());
+        sort::by_key(&mut points, |point| point.path.len());
         root.add_sdk_library()?;
 
         let directory = root.resolve(self.directory())?;

@@ -12,7 +12,10 @@ use std::{
     sync::Arc,
 };
 
-use harness::low_level::text::{excerpt, print_stderr};
+use harness::low_level::{
+    sort,
+    text::{excerpt, print_stderr},
+};
 
 use super::{
     archive::Archive,
@@ -103,7 +106,7 @@ fn list_archives(path: &Path) -> Vec<PathBuf> {
     let mut archives: Vec<_> = entries
         .filter(|path| is_archive_name(&path.to_string_lossy()) || Archive::is_layout(path))
         .collect();
-    archives.sort();
+    sort::ascending(&mut archives);
 
     if archives.is_empty() || Archive::is_layout(path) { vec![path.into()] } else { archives }
 }

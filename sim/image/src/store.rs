@@ -18,7 +18,10 @@ use std::{
     time::SystemTime,
 };
 
-use harness::low_level::text::{excerpt, print_stderr};
+use harness::low_level::{
+    sort,
+    text::{excerpt, print_stderr},
+};
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
@@ -221,7 +224,7 @@ impl Writer<'_> {
                 Err(_) => _ = fs::remove_dir_all(path),
             }
         }
-        images.sort();
+        sort::ascending(&mut images);
 
         let mut total = 0;
         for (_, path) in images.into_iter().rev() {

@@ -1,6 +1,6 @@
 //! The user of a container, by the image's own `/etc/passwd` and `/etc/group`.
 
-use harness::low_level::text::excerpt;
+use harness::low_level::{sort, text::excerpt};
 
 use super::root::Root;
 
@@ -50,7 +50,7 @@ impl User {
         for name in further {
             groups.push(group_id(&all_groups, name)?);
         }
-        groups.sort_unstable();
+        sort::ascending(&mut groups);
         groups.dedup();
 
         let home = field(5).filter(|home| !home.is_empty()).unwrap_or("/").into();

@@ -18,6 +18,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::low_level::sort;
+
 use super::{
     cache,
     generated::{is_cache, is_own_bytecode},
@@ -120,7 +122,7 @@ impl Aliases {
             && self.entries.iter().all(|alias| alias.real != real)
         {
             self.entries.push(Alias { shown, real: real.into() });
-            self.entries.sort_by_key(|alias| std::cmp::Reverse(alias.real.len()));
+            sort::by_key(&mut self.entries, |alias| std::cmp::Reverse(alias.real.len()));
         }
     }
 

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::low_level::sort;
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -100,7 +101,7 @@ fn evict(directory: &Path, kind: EntryKind) -> io::Result<()> {
             entries.push((metadata.modified()?, metadata.len(), path));
         }
     }
-    entries.sort();
+    sort::ascending(&mut entries);
 
     let mut total = 0;
     for (_, length, path) in entries.into_iter().rev() {

@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::low_level::sort;
+
 use super::{
     aliases::Aliases,
     file_tree::{Content, FileTree},
@@ -143,7 +145,7 @@ pub fn children(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let listed = fs::read_dir(directory)
         .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = listed.map_err(|error| unreadable(directory, &error))?;
-    paths.sort_by(|one, other| other.cmp(one));
+    sort::by(&mut paths, |one, other| other.cmp(one));
     Ok(paths)
 }
 

@@ -1,13 +1,11 @@
 //! The actions, checks and test commands that run on a node.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use harness::{
     Violation,
     guest::{Instruction, TaskId},
+    low_level::sort,
     workload::Requests,
 };
 use sim_history::operations::{Call, OwnOperations, OwnRequest};
@@ -40,7 +38,7 @@ pub(super) struct RunningTasks(BTreeMap<TaskId, RunningTask>);
 impl RunningTasks {
     /// Names them, in sentences of an error.
     pub(super) fn describe(&self) -> String {
-        let names = BTreeSet::from_iter(self.0.values().map(|task| &task.name));
+        let names = sort::set(self.0.values().map(|task| &task.name));
         names.iter().map(|name| format!("It runs {name:?}. ")).collect()
     }
 

@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path};
 
-use harness::guest::{TaskKind, TestStage};
+use harness::{
+    guest::{TaskKind, TestStage},
+    low_level::sort,
+};
 use sim_image::{container::Container, host::directory_copy::mode_of};
 
 use super::task::Definition;
@@ -96,6 +99,6 @@ fn select(directory: &Path, entries: Vec<Entry>) -> Result<Vec<Definition>, Stri
             directory.display()
         ));
     }
-    commands.sort_by(|one, other| one.name.cmp(&other.name));
+    sort::by(&mut commands, |one, other| one.name.cmp(&other.name));
     Ok(commands)
 }

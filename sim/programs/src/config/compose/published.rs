@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use harness::low_level::sort;
+
 use super::{document::Document, replicas::ServiceRole, service::Member};
 use crate::web::{endpoint::Address, links};
 
@@ -36,7 +38,7 @@ impl Published {
         }
 
         // A port may be published for several addresses of the host.
-        addresses.sort();
+        sort::ascending(&mut addresses);
         addresses.dedup();
         addresses
     }

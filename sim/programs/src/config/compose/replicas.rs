@@ -4,7 +4,9 @@
 //! such as rounds of outages and partitions. So services are grouped if they have one image and one place in the order of starts,
 //! and their names differ only in a number or in a last letter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+
+use harness::low_level::sort;
 
 use super::service::Member;
 use crate::program::Program;
@@ -73,7 +75,7 @@ fn valid_name(name: &str) -> String {
 
 /// Returns the name of each group's role. It is that of no other role, and of no other group's service.
 fn role_names(groups: &[Vec<Member>]) -> Vec<String> {
-    let mut taken: BTreeSet<String> = groups.iter().flatten().map(|it| it.name.clone()).collect();
+    let mut taken = sort::set(groups.iter().flatten().map(|it| it.name.clone()));
     let name = |group: &Vec<Member>| {
         let first = &group[0].name;
         let wanted =
@@ -91,7 +93,7 @@ fn role_names(groups: &[Vec<Member>]) -> Vec<String> {
 /// Returns the group that holds the requests and the faults back until the set-up is complete. No other may wait for it,
 /// because that one may be the one that announces it.
 fn gate(groups: &[Vec<Member>]) -> Option<usize> {
-    let awaited: BTreeSet<&String> = groups.iter().flatten().flat_map(|it| &it.after).collect();
+    let awaited = sort::set(groups.iter().flatten().flat_map(|it| &it.after));
     let is_free = |index: &usize| {
         groups[*index].iter().all(|member| !member.is_job && !awaited.contains(&member.name))
     };

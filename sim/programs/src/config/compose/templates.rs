@@ -1,8 +1,11 @@
 //! The test templates of Antithesis, which images have at a fixed path.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use harness::low_level::text::{excerpt, unknown};
+use harness::low_level::{
+    sort,
+    text::{excerpt, unknown},
+};
 
 use super::{messages::of_service, service::Member};
 use crate::{config::schema::File, instance::test_commands::is_test_command};
@@ -32,7 +35,7 @@ pub(super) fn add_test_commands(
         }
     }
 
-    let mut others: BTreeSet<String> = templates.keys().cloned().collect();
+    let mut others = sort::set(templates.keys().cloned());
     let chosen = match &file.test_template {
         Some(name) => others.take(name).ok_or_else(|| {
             format!(

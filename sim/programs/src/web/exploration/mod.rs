@@ -10,6 +10,8 @@ mod report;
 
 use std::{sync::Mutex, time::Duration};
 
+use harness::low_level::sort;
+
 use self::explorer::Explorer;
 pub(crate) use self::report::Findings;
 use super::{
@@ -119,7 +121,7 @@ impl Exploration {
 
         // The requests leave from the first one's machine, and so end with it.
         let importance = |api: &Api| (api.pairs.len(), api.pages.len());
-        findings.apis.sort_by_key(|api| std::cmp::Reverse(importance(api)));
+        sort::by_key(&mut findings.apis, |api| std::cmp::Reverse(importance(api)));
         Ok(findings)
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use harness::low_level::text::excerpt;
+use harness::low_level::{sort, text::excerpt};
 use serde_json::Value;
 
 use super::explorer::Explorer;
@@ -61,7 +61,7 @@ fn id_sources(reply: &Reply) -> Vec<String> {
     };
     let mut sources =
         Vec::from_iter(top.iter().cloned().chain(nested).filter(|pointer| rank(pointer).is_some()));
-    sources.sort_by_key(rank);
+    sort::by_key(&mut sources, rank);
 
     // The empty pointer is the entire body.
     sources.insert(sources.len().min(1), LOCATION.into());

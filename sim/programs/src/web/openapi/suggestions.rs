@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use harness::low_level::sort;
 use openapiv3::{Operation, Parameter, ParameterSchemaOrContent};
 use serde_json::{Map, Value};
 
@@ -339,9 +340,9 @@ impl Suggestions {
         }
 
         // An item that refers to another can only be created after that.
-        suggestions
-            .candidates
-            .sort_by_key(|candidate| (candidate.parent.is_some(), candidate.has_reference));
+        sort::by_key(&mut suggestions.candidates, |candidate| {
+            (candidate.parent.is_some(), candidate.has_reference)
+        });
         suggestions.logins = logins(with_password);
         suggestions
     }
