@@ -169,7 +169,10 @@ mod tests {
             ("size", NameUse::Read),
             ("take", NameUse::Call),
         ];
-        assert_eq!(names, expected.map(|(name, usage)| (name.to_owned(), usage)).into());
+        assert_eq!(
+            names,
+            expected.into_iter().map(|(name, usage)| (name.to_owned(), usage)).collect()
+        );
     }
 
     #[test]
