@@ -7,7 +7,7 @@ use harness::Date;
 use super::{
     options::{Meter, Options},
     report::Report,
-    search::search,
+    search::phases::search,
 };
 use crate::exec::{Error, target::Target};
 

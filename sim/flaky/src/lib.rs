@@ -9,38 +9,23 @@
 
 #![allow(missing_docs, reason = "only the crates of `programs` use these items")]
 
-mod activity;
 mod builder;
 mod calendar;
 pub mod cli;
-mod decoder;
 mod diagnosis;
-mod ending;
 pub mod exec;
-mod families;
-mod lanes;
-mod lines;
-mod members;
 pub mod options;
-mod origin;
 mod plan;
-mod preparation;
-mod queue;
-mod record;
-pub(crate) mod replay;
+mod pool;
+mod replay;
 mod report;
 mod run;
 pub mod saved;
-pub(crate) mod search;
+mod search;
 mod series;
-mod set_up;
-mod subject;
 mod survey;
-mod tally;
-pub(crate) mod trust;
+mod trust;
 mod values;
-mod verdicts;
-mod watcher;
 
 pub use self::{
     builder::Search,

@@ -9,8 +9,8 @@ use std::{
 
 use harness::Date;
 
-use super::report::Cause;
-use crate::exec::{parallel::job_count, schedule::DEFAULT_MAX_DELAY, target::Target};
+use super::{pool::job_count, report::Cause};
+use crate::exec::{schedule::DEFAULT_MAX_DELAY, target::Target};
 
 pub(crate) const DEFAULT_TIME: Duration = Duration::from_secs(120);
 pub const DEFAULT_DIRECTORY: &str = "regressions/flaky";

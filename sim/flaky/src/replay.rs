@@ -10,14 +10,18 @@ use sim_image::text::{file_name, shell_word};
 
 use super::{
     options::{DEFAULT_TIME, Meter, Options},
-    preparation::{Prepared, prepare},
-    record::{Outcome, Record, WHOLE},
     report::{Finding, Rate, Report, Verdict},
+    run::{
+        record::{Outcome, Record, WHOLE},
+        watcher::{Abandoned, Watcher},
+    },
     saved::Saved,
-    search::{Inputs, search_prepared},
+    search::{
+        phases::{Inputs, search_prepared},
+        preparation::{Prepared, prepare},
+    },
     trust,
     values::Values,
-    watcher::{Abandoned, Watcher},
 };
 use crate::exec::{
     debugging::RecordedRun,

@@ -4,8 +4,10 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use super::{
     plan::Plan,
-    record::{Record, TestRun},
-    watcher::Watcher,
+    run::{
+        record::{Record, TestRun},
+        watcher::Watcher,
+    },
 };
 use crate::exec::runner::interface::Tests;
 

@@ -8,12 +8,14 @@ use std::{
 use sim_linux::supervision::stall::DelayKind;
 
 use super::{
-    activity::{Activity, MIN_IDLE_TIME},
     plan::{Delays, Plan, Stalls, derive},
-    record::{Outcome, Record, TestRun, WHOLE},
+    run::{
+        activity::{Activity, MIN_IDLE_TIME},
+        record::{Outcome, Record, TestRun, WHOLE},
+        set_up::SetUp,
+        watcher::Watcher,
+    },
     series::Series,
-    set_up::SetUp,
-    watcher::Watcher,
 };
 use crate::exec::runner::interface::Tests;
 

@@ -9,8 +9,8 @@ use super::lab::{Condition, Lab};
 use crate::{
     calendar::{DAY, HOUR, MINUTE, text_of},
     plan::{Plan, WallTime},
-    record::WHOLE,
     report::Cause,
+    run::record::WHOLE,
 };
 
 /// A shift of this many days leaves the end of a month and a change of the zone's time, and changes the day of the week.

@@ -14,9 +14,11 @@ use super::{
 use crate::{
     exec::{Ending, race::is_heading_of_last_stalls, runner::interface::Tests},
     plan::{Plan, Stalls},
-    record::{Failure, Record, WHOLE},
     report::{Cause, Finding},
-    watcher::{Abandoned, Watcher},
+    run::{
+        record::{Failure, Record, WHOLE},
+        watcher::{Abandoned, Watcher},
+    },
 };
 
 /// The number of times that a margin is replaced by a shorter one, at most. Each costs the experiments on another failure.

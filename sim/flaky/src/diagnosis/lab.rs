@@ -9,10 +9,12 @@ use harness::Date;
 
 use crate::{
     plan::{Plan, derive},
-    record::{Failure, Record, TestRun},
     report::Cause,
+    run::{
+        record::{Failure, Record, TestRun},
+        watcher::{Abandoned, Watcher},
+    },
     survey::Survey,
-    watcher::{Abandoned, Watcher},
 };
 
 /// One failure of one test.

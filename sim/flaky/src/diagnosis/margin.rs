@@ -9,9 +9,9 @@ use sim_linux::supervision::stall::{Aim, DelayKind};
 
 use super::lab::Case;
 use crate::{
-    exec::parallel,
     plan::{Plan, derive},
-    watcher::Abandoned,
+    pool,
+    run::watcher::Abandoned,
 };
 
 /// The wake-ups of a test that get a late thread in turn. That is all of them in a small test, whose margin is then no matter of luck.
@@ -52,7 +52,7 @@ pub(super) fn find_shorter_delay(
     for batch in plans.chunks(case.jobs.max(1)) {
         let has_failure =
             |plan: &Plan| case.run(plan).map(|record| case.failed_in(&record).is_some());
-        for (plan, has_failure) in batch.iter().zip(parallel::map(batch, case.jobs, has_failure)) {
+        for (plan, has_failure) in batch.iter().zip(pool::map(batch, case.jobs, has_failure)) {
             if has_failure? {
                 return Ok(Some(plan.clone()));
             }

@@ -11,8 +11,8 @@ use super::lab::{Case, Condition, Lab};
 use crate::{
     exec::runner::interface::{Order, Selection, Tests},
     plan::{Plan, Stalls},
-    record::Record,
     report::Cause,
+    run::record::Record,
 };
 
 /// The draws with which a test alone must pass, before its failure is taken to need the others. A test that fails half of its runs

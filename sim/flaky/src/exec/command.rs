@@ -28,12 +28,12 @@ use super::{
     input::RecordedInput,
     job::{CopiedProgram, Job, Observation},
     outcome::{Ending, Error, Output},
-    parallel::job_count,
     program::Program,
     project::Project,
     schedule::{DEFAULT_MAX_DELAY, Schedule},
     search::{Failure, Observer, Outcome, Search},
 };
+use crate::pool::job_count;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The real time after which shrinking starts no further run.

@@ -6,7 +6,6 @@ pub(crate) mod debugging;
 pub(crate) mod input;
 pub(crate) mod job;
 mod outcome;
-pub(crate) mod parallel;
 pub(crate) mod program;
 pub(crate) mod project;
 pub(crate) mod race;

@@ -15,7 +15,7 @@ use std::time::Instant;
 use harness::interrupt;
 use sim_linux::supervision::stall::{Occurrence, Place, Stall};
 
-use super::parallel;
+use crate::pool;
 
 const MAX_RUNS: usize = 600;
 /// The lengths of the stalls of a variant, in microseconds. Each outlasts all that follow.
@@ -177,7 +177,7 @@ impl<'a> Shrinker<'a> {
                 Vec::from_iter(candidates.by_ref().take(self.jobs.min(MAX_RUNS - self.runs)));
             let trial = self.trial;
             let best_seed = self.best.seed;
-            let results = parallel::map(&batch, self.jobs, |(_, candidate)| {
+            let results = pool::map(&batch, self.jobs, |(_, candidate)| {
                 Self::check(trial, candidate, best_seed)
             });
 

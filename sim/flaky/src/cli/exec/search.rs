@@ -17,15 +17,17 @@ use super::{
     printer::{BROKEN_PIPE, Printer, remark},
     verdict::Verdict,
 };
-use crate::exec::{
-    Ending, Output,
-    debugging::RecordedRun,
-    input::RecordedInput,
-    job::Observation,
-    parallel::job_count,
-    schedule::{DEFAULT_MAX_DELAY, Schedule},
-    search::{Failure, Observer, Outcome, Record, Search},
-    suite::Suite,
+use crate::{
+    exec::{
+        Ending, Output,
+        debugging::RecordedRun,
+        input::RecordedInput,
+        job::Observation,
+        schedule::{DEFAULT_MAX_DELAY, Schedule},
+        search::{Failure, Observer, Outcome, Record, Search},
+        suite::Suite,
+    },
+    pool::job_count,
 };
 
 struct Progress {

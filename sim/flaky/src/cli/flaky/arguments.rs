@@ -15,10 +15,11 @@ use crate::{
         debugger::Debugger,
         machine::{Machine, delay, duration},
     },
-    exec::{parallel::job_count, target::Target},
+    exec::target::Target,
     options::{
         CAUSES, DEFAULT_DIRECTORY, Options, {self},
     },
+    pool::job_count,
 };
 
 #[derive(Args)]

@@ -39,7 +39,7 @@ use self::{
     shard::ShardFile,
 };
 use super::exec::printer::remark;
-use crate::{Report, options::Options, search::search};
+use crate::{Report, options::Options, search::phases::search};
 
 pub fn run(arguments: &Flaky) -> Result<ExitCode, String> {
     let _signals = interrupt::catch_signals();

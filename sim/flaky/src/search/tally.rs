@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    members::Member,
+use super::members::Member;
+use crate::{
+    exec::runner::interface::Tests,
     plan::{Delays, Plan, Stalls},
-    record::{Failure, Outcome, Record, TestRun, WHOLE},
     report::Rate,
+    run::record::{Failure, Outcome, Record, TestRun, WHOLE},
 };
-use crate::exec::runner::interface::Tests;
 
 /// The number of distinct failures that are kept for one test. Its further ones count toward the last.
 const MAX_SYMPTOMS: usize = 3;

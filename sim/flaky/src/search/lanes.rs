@@ -10,21 +10,20 @@ use std::{
 use harness::{Date, Random};
 use sim_linux::supervision::stall::{Aim, DelayKind, Stalling};
 
-use super::{
+use super::{families::Families, members::Member};
+use crate::{
     calendar::{
         ZONE, {self},
     },
-    families::Families,
-    members::Member,
+    exec::{
+        runner::interface::{Order, Selection, Tests},
+        schedule::UNTRACED_INTERVAL,
+    },
     options::Options,
     plan::{Clock, Plan, Stalls, WallTime, derive},
-    record::{Outcome, WHOLE},
     report::Cause,
+    run::record::{Outcome, WHOLE},
     survey::{ClockProfile, MAX_SHARED_COST, TestProfile},
-};
-use crate::exec::{
-    runner::interface::{Order, Selection, Tests},
-    schedule::UNTRACED_INTERVAL,
 };
 
 /// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.

@@ -10,19 +10,24 @@ use harness::Date;
 use sim_image::text::file_name;
 
 use super::{
-    diagnosis::{Case, Diagnosis, diagnose},
     members::Member,
-    options::{Meter, Options},
-    origin::Origin,
-    plan::Plan,
-    record::{Failure, WHOLE},
-    report::{Cause, Finding, Rate, Report, TestReport, Verdict},
-    saved::{Description, Saved},
     tally::{Class, Purpose, Sighting, Tally, TestTally},
-    values::Values,
-    watcher::Watcher,
 };
-use crate::exec::{parallel, race::deadline_after, target::Target};
+use crate::{
+    diagnosis::{Case, Diagnosis, diagnose},
+    exec::{race::deadline_after, target::Target},
+    options::{Meter, Options},
+    plan::Plan,
+    pool,
+    report::{Cause, Finding, Rate, Report, TestReport, Verdict},
+    run::{
+        record::{Failure, WHOLE},
+        snapshot::Origin,
+        watcher::Watcher,
+    },
+    saved::{Description, Saved},
+    values::Values,
+};
 
 /// The time that the experiments on one test get while any is left. With less, none of very many tests would get a cause.
 const MIN_SHARE: Duration = Duration::from_secs(20);
@@ -76,7 +81,7 @@ impl Judge<'_> {
         let deadline = deadline_after(self.options.experiment_time());
         let workers = self.options.jobs.min(suspects.len()).max(1);
         let begun = AtomicUsize::new(0);
-        let examinations = parallel::map(&suspects, workers, |test| {
+        let examinations = pool::map(&suspects, workers, |test| {
             let left = suspects.len() - begun.fetch_add(1, Ordering::Relaxed);
             let time_left = deadline.saturating_duration_since(Instant::now());
             let share = (time_left / left.div_ceil(workers) as u32).max(MIN_SHARE.min(time_left));

@@ -5,24 +5,24 @@ use std::time::Duration;
 use sim_linux::supervision::{stall::Moments, watch::Usage};
 
 /// A test whose threads all wait for this long has a timer. An fsync takes up to as much.
-pub(super) const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
+pub(crate) const MIN_IDLE_TIME: Duration = Duration::from_millis(1);
 
 /// The use that a test has made of the machine, together with its runner and any test beside it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Activity {
-    pub(super) threads: u64,
-    pub(super) calls: u64,
-    pub(super) waits: u64,
-    pub(super) random_draws: u64,
+pub(crate) struct Activity {
+    pub(crate) threads: u64,
+    pub(crate) calls: u64,
+    pub(crate) waits: u64,
+    pub(crate) random_draws: u64,
     /// The time in which all threads have waited for a timer.
-    pub(super) idle: Duration,
+    pub(crate) idle: Duration,
     /// Its work, in system calls.
-    pub(super) cost: u64,
+    pub(crate) cost: u64,
 }
 
 impl Activity {
     /// Takes the totals of the machine at two times, and the work between them.
-    pub(super) fn between(before: Usage, after: Usage, cost: u64) -> Self {
+    pub(crate) fn between(before: Usage, after: Usage, cost: u64) -> Self {
         Self {
             threads: after.threads - before.threads,
             calls: after.calls - before.calls,
@@ -33,7 +33,7 @@ impl Activity {
         }
     }
 
-    pub(super) fn moments(self) -> Moments {
+    pub(crate) fn moments(self) -> Moments {
         Moments {
             after_calls: 0,
             starts: self.threads,

@@ -7,22 +7,18 @@ use harness::{
     low_level::text::{excerpt, unknown},
 };
 
-use super::{
-    options::{Meter, Options},
-    plan::Plan,
-    record::WHOLE,
-    report::Cause,
-    series::Listing,
-    subject::Subject,
-    survey::Survey,
-    watcher::Watcher,
-};
-use crate::exec::{
-    parallel,
-    runner::{
+use crate::{
+    exec::runner::{
         NO_TEST,
         interface::{Origin, Tests},
     },
+    options::{Meter, Options},
+    plan::Plan,
+    pool,
+    report::Cause,
+    run::{record::WHOLE, subject::Subject, watcher::Watcher},
+    series::Listing,
+    survey::Survey,
 };
 
 /// An error that lists the names of all tests may have this many.
@@ -86,7 +82,7 @@ pub(super) fn survey(
     meter: &Meter,
 ) -> Result<Vec<Member>, String> {
     let baseline = Plan::baseline(date);
-    let listings = parallel::map(&subjects, options.jobs, |subject| {
+    let listings = pool::map(&subjects, options.jobs, |subject| {
         if subject.abilities.lists_separately || options.test.is_some() {
             Listing::take(Watcher::new(subject, meter), &baseline)
         } else {
@@ -103,7 +99,7 @@ pub(super) fn survey(
     let wanted =
         wanted_tests(options, listed.clone().map(|(subject, list)| (subject, &list.names)));
     let programs: Vec<_> = listed.clone().zip(wanted).collect();
-    let surveys = parallel::map(&programs, options.jobs, |((subject, listing), wanted)| {
+    let surveys = pool::map(&programs, options.jobs, |((subject, listing), wanted)| {
         let is_listed = listing.has_succeeded && subject.abilities.lists_separately
             || !listing.names.is_empty();
         let tests = match wanted {

@@ -19,7 +19,7 @@ const MIN_CALLS_BETWEEN_WAITS: u64 = 256;
 
 /// One period without a test.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SetUp {
+pub(crate) struct SetUp {
     activity: Activity,
     /// For each time that all threads have waited for a timer, the number of calls before.
     waits: Vec<u64>,
@@ -29,7 +29,7 @@ pub(super) struct SetUp {
 
 impl SetUp {
     /// Takes its activity up to the end of a step, and the number of its calls before that step.
-    pub(super) fn follow(&mut self, calls: u64, activity: Activity) {
+    pub(crate) fn follow(&mut self, calls: u64, activity: Activity) {
         self.activity = activity;
         if activity.idle <= self.noted_idle + MIN_IDLE_TIME {
             return;
@@ -43,12 +43,12 @@ impl SetUp {
     }
 
     /// Returns whether it starts a thread, or waits for a timer.
-    pub(super) fn is_concurrent(&self) -> bool {
+    pub(crate) fn is_concurrent(&self) -> bool {
         self.activity.threads > 0 || !self.waits.is_empty()
     }
 
     /// Draws the moments among which its delay begins.
-    pub(super) fn moments(&self, seed: u64) -> Moments {
+    pub(crate) fn moments(&self, seed: u64) -> Moments {
         let all = self.activity.moments();
         if self.waits.is_empty() {
             return all;

@@ -20,27 +20,31 @@ use super::{
     members::{
         Member, {self},
     },
-    options::{Meter, Options, Phase, Shard},
-    origin::Origin,
-    plan::{Plan, derive},
     preparation::{
         Prepared, {self},
     },
     queue::Queue,
-    record::{Record, WHOLE},
+    tally::{Purpose, Tally},
+    verdicts::Judge,
+};
+use crate::{
+    exec::{
+        race::deadline_after,
+        runner::{Remarks, interface::Tests},
+        target::Target,
+    },
+    options::{Meter, Options, Phase, Shard},
+    plan::{Plan, derive},
+    pool,
     report::{Rate, Report},
+    run::{
+        record::{Record, WHOLE},
+        snapshot::Origin,
+        watcher::Watcher,
+    },
     saved::Saved,
     series::Series,
-    tally::{Purpose, Tally},
     values::Values,
-    verdicts::Judge,
-    watcher::Watcher,
-};
-use crate::exec::{
-    parallel,
-    race::deadline_after,
-    runner::{Remarks, interface::Tests},
-    target::Target,
 };
 
 /// A test must fail this many runs to count as broken. One that fails half of its runs does so once in 256 searches.
@@ -56,13 +60,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The inputs of a search that can be invalid. They are read before the build, so that a mistake need not wait for that.
-pub(super) struct Inputs {
+pub(crate) struct Inputs {
     date: Option<Date>,
-    pub(super) saved: Vec<(PathBuf, Saved)>,
+    pub(crate) saved: Vec<(PathBuf, Saved)>,
 }
 
 impl Inputs {
-    pub(super) fn read(options: &Options) -> Result<Self, String> {
+    pub(crate) fn read(options: &Options) -> Result<Self, String> {
         if options.max_delay > MAX_DELAY {
             return Err(format!("a delay may last at most {} minutes", MAX_DELAY.as_secs() / 60));
         }
@@ -99,7 +103,7 @@ pub(crate) fn search(
 }
 
 /// Searches the programs that have been built for a target.
-pub(super) fn search_prepared(
+pub(crate) fn search_prepared(
     options: &Options,
     inputs: &Inputs,
     target: &Target,
@@ -212,7 +216,7 @@ impl Search<'_> {
             }
         }
 
-        parallel::map(&own, self.options.jobs, |(index, saved)| {
+        pool::map(&own, self.options.jobs, |(index, saved)| {
             let plan = self.members[*index].without_missing_tests(&saved.plan);
             self.run_plan(*index, Purpose::Saved, &plan, self.watcher(*index, None));
         });
@@ -244,7 +248,7 @@ impl Search<'_> {
         let options = self.options;
         let deadline = self.deadline_of_further_runs();
 
-        let dependent = parallel::map(&self.positions(), options.jobs, |index| {
+        let dependent = pool::map(&self.positions(), options.jobs, |index| {
             let member = &self.members[*index];
             let fails_alone = |name: &String| {
                 let plan = Plan::baseline(self.date).with_tests(Tests::Only(vec![name.clone()]));
@@ -322,7 +326,7 @@ impl Search<'_> {
                 && interrupt::received().is_none()
         };
 
-        parallel::map(&vec![(); options.jobs], options.jobs, |()| {
+        pool::map(&vec![(); options.jobs], options.jobs, |()| {
             while has_time() {
                 let Some(ticket) = lock(&queue).next() else { break };
                 let lane = &lanes[ticket.lane];
@@ -348,7 +352,7 @@ impl Search<'_> {
 
     /// Gives further runs to the tests and the errors that have only failed. One that hangs is costly, so its lanes have had few.
     fn retry_failing(&self) {
-        parallel::map(&self.positions(), self.options.jobs, |index| {
+        pool::map(&self.positions(), self.options.jobs, |index| {
             let member = &self.members[*index];
             let deadline = deadline_after(self.options.experiment_time() / 2);
 

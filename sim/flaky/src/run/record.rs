@@ -6,42 +6,45 @@ use console::strip_ansi_codes;
 use sim_image::text::masked;
 use sim_linux::supervision::stall::Stall;
 
-use super::{activity::Activity, report::Period, set_up::SetUp};
-use crate::exec::{Ending, debugging::RecordedRun};
+use super::{activity::Activity, set_up::SetUp};
+use crate::{
+    exec::{Ending, debugging::RecordedRun},
+    report::Period,
+};
 
 /// The name under which a run has the failures of its program that belong to no test. A program without single tests has only this.
-pub(super) const WHOLE: &str = "(outside any test)";
+pub(crate) const WHOLE: &str = "(outside any test)";
 /// The size of a message, and of the end of an output.
-pub(super) const MAX_MESSAGE_BYTES: usize = 4 << 10;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 4 << 10;
 
 /// Returns the start of a text.
-pub(super) fn cut(text: &str, max_bytes: usize) -> String {
+pub(crate) fn cut(text: &str, max_bytes: usize) -> String {
     text[..text.floor_char_boundary(max_bytes)].into()
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Failure {
+pub(crate) struct Failure {
     /// The assertion or the crash, and then the details.
-    pub(super) message: String,
-    pub(super) place: Option<String>,
+    pub(crate) message: String,
+    pub(crate) place: Option<String>,
     /// Whether it has ended the run, as a crash or a hang does.
-    pub(super) is_fatal: bool,
+    pub(crate) is_fatal: bool,
 }
 
 impl Failure {
-    pub(super) fn new(message: &str, place: Option<String>, is_fatal: bool) -> Self {
+    pub(crate) fn new(message: &str, place: Option<String>, is_fatal: bool) -> Self {
         Self { message: cut(&strip_ansi_codes(message.trim()), MAX_MESSAGE_BYTES), place, is_fatal }
     }
 
     /// Returns the text that two runs with the same failure of one test share.
-    pub(super) fn identity(&self) -> String {
+    pub(crate) fn identity(&self) -> String {
         let first_line = self.message.lines().next().unwrap_or_default();
         self.place.clone().unwrap_or_else(|| masked(first_line))
     }
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Passed,
     Skipped,
     Failed(Failure),
@@ -51,83 +54,83 @@ pub(super) enum Outcome {
 
 impl Outcome {
     /// Returns the failure or the limit, if it is one of those.
-    pub(super) fn problem(&self) -> Option<&Failure> {
+    pub(crate) fn problem(&self) -> Option<&Failure> {
         match self {
             Self::Failed(failure) | Self::Limited(failure) => Some(failure),
             Self::Passed | Self::Skipped => None,
         }
     }
 
-    pub(super) fn is_fatal(&self) -> bool {
+    pub(crate) fn is_fatal(&self) -> bool {
         self.problem().is_some_and(|problem| problem.is_fatal)
     }
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct TestRun {
-    pub(super) name: String,
-    pub(super) outcome: Option<Outcome>,
+pub(crate) struct TestRun {
+    pub(crate) name: String,
+    pub(crate) outcome: Option<Outcome>,
     /// The uptimes at which it has begun and ended. Without the runner's report of its begin, both are those of its result.
-    pub(super) uptimes: Range<Duration>,
+    pub(crate) uptimes: Range<Duration>,
     /// The wall clock at the first of those.
-    pub(super) wall_start: Duration,
-    pub(super) activity: Activity,
+    pub(crate) wall_start: Duration,
+    pub(crate) activity: Activity,
     /// The time between its end and the next test, or the end of the run. For [`WHOLE`], that before the first test.
-    pub(super) set_up_after: SetUp,
+    pub(crate) set_up_after: SetUp,
     /// The times since its begin at which it has read the wall clock.
-    pub(super) wall_reads: Vec<Duration>,
+    pub(crate) wall_reads: Vec<Duration>,
     /// The calls that the simulator has refused meanwhile.
-    pub(super) refused: Vec<String>,
+    pub(crate) refused: Vec<String>,
     /// The connections that have found no server meanwhile. [`WHOLE`] has those outside any test.
-    pub(super) missing_servers: Vec<String>,
+    pub(crate) missing_servers: Vec<String>,
 }
 
 impl TestRun {
-    pub(super) fn failure(&self) -> Option<&Failure> {
+    pub(crate) fn failure(&self) -> Option<&Failure> {
         match &self.outcome {
             Some(Outcome::Failed(failure)) => Some(failure),
             _ => None,
         }
     }
 
-    pub(super) fn has_problem(&self) -> bool {
+    pub(crate) fn has_problem(&self) -> bool {
         self.outcome.as_ref().and_then(Outcome::problem).is_some()
     }
 
-    pub(super) fn has_passed(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Passed))
     }
 }
 
-pub(super) struct Record {
+pub(crate) struct Record {
     /// In the order of their first events. The first is [`WHOLE`].
-    pub(super) tests: Vec<TestRun>,
-    pub(super) listed: Vec<String>,
+    pub(crate) tests: Vec<TestRun>,
+    pub(crate) listed: Vec<String>,
     /// Each test that the project declares to follow another, with that one.
-    pub(super) declared_order: Vec<(String, String)>,
-    pub(super) errors: Vec<String>,
-    pub(super) ending: Ending,
+    pub(crate) declared_order: Vec<(String, String)>,
+    pub(crate) errors: Vec<String>,
+    pub(crate) ending: Ending,
     /// The end of its output.
-    pub(super) output: String,
-    pub(super) not_checked: Vec<String>,
-    pub(super) stalls: Vec<Stall>,
+    pub(crate) output: String,
+    pub(crate) not_checked: Vec<String>,
+    pub(crate) stalls: Vec<Stall>,
     /// Its work in system calls.
-    pub(super) cost: u64,
+    pub(crate) cost: u64,
     /// The hash of its system calls and its output.
-    pub(super) hash: u64,
+    pub(crate) hash: u64,
     /// Whether it has gone on from the snapshot of another run.
-    pub(super) is_branch: bool,
+    pub(crate) is_branch: bool,
     /// Whether a signal or the end of the time has stopped it. It has the results up to there.
-    pub(super) is_cancelled: bool,
+    pub(crate) is_cancelled: bool,
     /// In an explained run: the lines that describe its stalls and its threads, and the timeline of the explained test.
-    pub(super) details: Vec<String>,
-    pub(super) timeline: Vec<Period>,
-    pub(super) recorded: Option<RecordedRun>,
+    pub(crate) details: Vec<String>,
+    pub(crate) timeline: Vec<Period>,
+    pub(crate) recorded: Option<RecordedRun>,
 }
 
 impl Record {
     /// Returns that of a run that was cancelled before its start.
-    pub(super) fn cancelled() -> Self {
+    pub(crate) fn cancelled() -> Self {
         Self {
             tests: vec![TestRun { name: WHOLE.into(), ..TestRun::default() }],
             listed: Vec::new(),
@@ -147,12 +150,12 @@ impl Record {
         }
     }
 
-    pub(super) fn test(&self, name: &str) -> Option<&TestRun> {
+    pub(crate) fn test(&self, name: &str) -> Option<&TestRun> {
         self.tests.iter().find(|test| test.name == name)
     }
 
     /// Returns the refusals that may explain the outcome of a test. One may skip itself for the lack of a server, but not of a call.
-    pub(super) fn refusals_of(&self, test: &TestRun) -> Vec<String> {
+    pub(crate) fn refusals_of(&self, test: &TestRun) -> Vec<String> {
         let of_set_up = self.tests[0].missing_servers.iter();
         let of_set_up = of_set_up.filter(|server| !test.missing_servers.contains(server));
         let is_skipped = matches!(test.outcome, Some(Outcome::Skipped));
@@ -161,24 +164,24 @@ impl Record {
     }
 
     /// Iterates over the errors that its runner has reported.
-    pub(super) fn failures_outside_tests(&self) -> impl Iterator<Item = Failure> {
+    pub(crate) fn failures_outside_tests(&self) -> impl Iterator<Item = Failure> {
         self.errors.iter().map(|error| Failure::new(error, None, false))
     }
 
     /// Returns the failure of a test that has an identity, if it has had that. The whole program may have several.
-    pub(super) fn failure_of(&self, test: &str, identity: &str) -> Option<Failure> {
+    pub(crate) fn failure_of(&self, test: &str, identity: &str) -> Option<Failure> {
         let own = self.test(test)?.failure().cloned();
         let errors = self.failures_outside_tests().filter(|_| test == WHOLE);
         own.into_iter().chain(errors).find(|failure| failure.identity() == identity)
     }
 
     /// Iterates over its single tests.
-    pub(super) fn single_tests(&self) -> impl Iterator<Item = &TestRun> + Clone {
+    pub(crate) fn single_tests(&self) -> impl Iterator<Item = &TestRun> + Clone {
         self.tests.iter().skip(1)
     }
 
     /// Returns whether a test has ended the run before the others have had their turn.
-    pub(super) fn is_cut_short(&self) -> bool {
+    pub(crate) fn is_cut_short(&self) -> bool {
         self.single_tests().filter_map(|test| test.outcome.as_ref()).any(Outcome::is_fatal)
     }
 }

@@ -4,34 +4,36 @@ use std::time::Instant;
 
 use harness::interrupt;
 
-use super::{
-    options::Meter, origin::Origin, plan::Plan, record::Record, run::Run, subject::Subject,
-};
-use crate::exec::{
-    input::RecordedInput,
-    job::{Caches, Observation, Variation},
-    runner::interface::Variable,
-    schedule::Schedule,
+use super::{of_plan::Run, record::Record, snapshot::Origin, subject::Subject};
+use crate::{
+    exec::{
+        input::RecordedInput,
+        job::{Caches, Observation, Variation},
+        runner::interface::Variable,
+        schedule::Schedule,
+    },
+    options::Meter,
+    plan::Plan,
 };
 
 /// The circumstances of a run that do not change it.
 #[derive(Clone, Copy)]
-pub(super) struct Watcher<'a> {
-    pub(super) subject: &'a Subject,
-    pub(super) meter: &'a Meter,
+pub(crate) struct Watcher<'a> {
+    pub(crate) subject: &'a Subject,
+    pub(crate) meter: &'a Meter,
     /// The real time at which the run is abandoned.
-    pub(super) deadline: Option<Instant>,
+    pub(crate) deadline: Option<Instant>,
     /// The test whose threads are described. That takes a trace, which is slow.
-    pub(super) explained: Option<&'a str>,
+    pub(crate) explained: Option<&'a str>,
     /// Without this, the run has a cold start.
-    pub(super) origin: Option<&'a Origin>,
+    pub(crate) origin: Option<&'a Origin>,
     /// Whether the run ends with its last test, if all have passed. It then has no result outside its tests.
-    pub(super) skips_teardown: bool,
+    pub(crate) skips_teardown: bool,
     /// Whether the run is recorded for a debugger.
-    pub(super) is_recorded: bool,
+    pub(crate) is_recorded: bool,
 }
 
-pub(super) enum Abandoned {
+pub(crate) enum Abandoned {
     /// The time is over, or a signal has come.
     Cancelled,
     /// The command could not start, or the simulator has lost control of it.
@@ -40,7 +42,7 @@ pub(super) enum Abandoned {
 
 impl<'a> Watcher<'a> {
     /// Returns one whose runs have a cold start, and go on to their end.
-    pub(super) fn new(subject: &'a Subject, meter: &'a Meter) -> Self {
+    pub(crate) fn new(subject: &'a Subject, meter: &'a Meter) -> Self {
         Self {
             subject,
             meter,
@@ -52,12 +54,12 @@ impl<'a> Watcher<'a> {
         }
     }
 
-    pub(super) fn is_cancelled(&self) -> bool {
+    pub(crate) fn is_cancelled(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
             || interrupt::received().is_some()
     }
 
-    pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
+    pub(crate) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
         let record = self.run_until_cancelled(plan).map_err(|error| {
             if self.is_cancelled() { Abandoned::Cancelled } else { Abandoned::Error(error) }
         })?;
@@ -65,7 +67,7 @@ impl<'a> Watcher<'a> {
     }
 
     /// Runs a plan, and keeps its results so far if it is cancelled.
-    pub(super) fn run_until_cancelled(&self, plan: &Plan) -> Result<Record, String> {
+    pub(crate) fn run_until_cancelled(&self, plan: &Plan) -> Result<Record, String> {
         let origin = self.origin.filter(|_| !plan.disturbs_set_up);
         match self.run_with(plan, origin.map(|origin| origin.caches_for(plan))) {
             // A signal has kept it from starting.

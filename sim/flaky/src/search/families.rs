@@ -1,4 +1,4 @@
-//! The division of a lane's plans into [families](super::plan::Family), and the cost of each.
+//! The division of a lane's plans into [families](crate::plan::Family), and the cost of each.
 //!
 //! The first family has one plan, and each next has more, up to a limit. So a short search still reaches every lane, and tries several
 //! hash seeds, numbers of cores and times of day in each.

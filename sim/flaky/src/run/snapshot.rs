@@ -2,15 +2,17 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use super::plan::{Family, Plan};
-use crate::exec::job::Caches;
+use crate::{
+    exec::job::Caches,
+    plan::{Family, Plan},
+};
 
 /// It keeps the snapshot of one family, that of its latest run. So its memory and its processes are those of one runner, and end with it.
 #[derive(Default)]
-pub(super) struct Origin(Mutex<Option<(Family, Caches)>>);
+pub(crate) struct Origin(Mutex<Option<(Family, Caches)>>);
 
 impl Origin {
-    pub(super) fn caches_for(&self, plan: &Plan) -> Caches {
+    pub(crate) fn caches_for(&self, plan: &Plan) -> Caches {
         let family = plan.family();
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         latest.take_if(|(known, _)| *known != family);

@@ -7,7 +7,8 @@
 
 use std::{ops::Range, time::Duration};
 
-use super::{families::Families, lanes::Lane, options::Options};
+use super::{families::Families, lanes::Lane};
+use crate::options::Options;
 
 /// The real time of one system call under the supervisor. It only orders the first runs of the lanes.
 const SECONDS_PER_CALL: f64 = 30e-6;
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use crate::{
         exec::{runner::interface::Tests, target::Target},
-        lanes::Kind,
+        search::lanes::Kind,
     };
 
     /// A start like that of pytest, before a test that costs next to nothing.

@@ -7,25 +7,27 @@ use std::{
     sync::Arc,
 };
 
-use super::subject::{Subject, command_text};
-use crate::exec::{
-    runner::{Remarks, interface::Unwrapped, plain::Plain, registry},
-    suite::{Preparation, Suite},
-    target::Target,
+use crate::{
+    exec::{
+        runner::{Remarks, interface::Unwrapped, plain::Plain, registry},
+        suite::{Preparation, Suite},
+        target::Target,
+    },
+    run::subject::{Subject, command_text},
 };
 
-pub(super) struct Prepared {
+pub(crate) struct Prepared {
     /// The name of the runner in a report.
-    pub(super) runner: String,
-    pub(super) subjects: Vec<Subject>,
+    pub(crate) runner: String,
+    pub(crate) subjects: Vec<Subject>,
     /// The failures of the user's code that have occurred on the host.
-    pub(super) failures: Vec<String>,
+    pub(crate) failures: Vec<String>,
     /// They hold the files of the programs, and must outlive their runs.
-    pub(super) suites: Vec<Suite>,
+    pub(crate) suites: Vec<Suite>,
 }
 
 /// Gives a target the command that the files of the project imply, if it needs one.
-pub(super) fn with_command(target: &Target, remarks: Remarks<'_>) -> Result<Target, String> {
+pub(crate) fn with_command(target: &Target, remarks: Remarks<'_>) -> Result<Target, String> {
     if !target.command.is_empty() || target.image.is_some() {
         return Ok(target.clone());
     }
@@ -50,7 +52,7 @@ pub(super) fn with_command(target: &Target, remarks: Remarks<'_>) -> Result<Targ
 }
 
 /// Builds the programs of a target. No run sees `directory`.
-pub(super) fn prepare(
+pub(crate) fn prepare(
     target: &Target,
     directory: Option<&Path>,
     remarks: Remarks<'_>,

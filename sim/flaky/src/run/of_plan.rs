@@ -10,23 +10,25 @@ use sim_linux::supervision::{Event, watch::Usage};
 
 use super::{
     activity::Activity,
+    blame::{Blame, Circumstances},
     decoder::Decoder,
-    ending::{Blame, Circumstances},
-    options::Meter,
-    plan::{Plan, derive},
     record::{Failure, MAX_MESSAGE_BYTES, Outcome, Record, TestRun, WHOLE, cut},
-    report::Period,
     set_up::SetUp,
     subject::Subject,
 };
-use crate::exec::{
-    Ending,
-    job::{Execution, scheduler_seed_of},
-    race::describe,
-    runner::{
-        interface::Tests,
-        report::{Stream, TestEvent},
+use crate::{
+    exec::{
+        Ending,
+        job::{Execution, scheduler_seed_of},
+        race::describe,
+        runner::{
+            interface::Tests,
+            report::{Stream, TestEvent},
+        },
     },
+    options::Meter,
+    plan::{Plan, derive},
+    report::Period,
 };
 
 /// The limits of one run: its tests, the bytes of a name, its errors, and the refused calls that one test lists.

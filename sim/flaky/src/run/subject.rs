@@ -18,13 +18,13 @@ use crate::exec::{
 /// The simulated time within which a test must end by default. A hang that polls costs real time in proportion.
 const DEFAULT_TEST_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) struct Subject {
-    pub(super) program: Program,
-    pub(super) abilities: Abilities,
+pub(crate) struct Subject {
+    pub(crate) program: Program,
+    pub(crate) abilities: Abilities,
     /// Whether its runner reports single tests. Otherwise it counts as one.
-    pub(super) has_single_tests: bool,
+    pub(crate) has_single_tests: bool,
     /// The simulated time that it may spend without the begin or the end of a test.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
     /// By test, those that the project declares to precede it.
     predecessors: BTreeMap<String, BTreeSet<String>>,
     /// The text before the name of each of its tests, and the name of the one that stands for all of it.
@@ -33,7 +33,7 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub(super) fn new(program: Program, target: &Target, is_only: bool) -> Self {
+    pub(crate) fn new(program: Program, target: &Target, is_only: bool) -> Self {
         let runner = program.runner.as_ref().expect("a search has a fallback");
         let has_single_tests =
             runner.instrument(&program.invocation, &Selection::default()).is_some();
@@ -69,14 +69,14 @@ impl Subject {
     }
 
     /// Takes tests, each with one that must run before it.
-    pub(super) fn declare_order(&mut self, pairs: &[(String, String)]) {
+    pub(crate) fn declare_order(&mut self, pairs: &[(String, String)]) {
         for (test, predecessor) in pairs {
             self.predecessors.entry(test.clone()).or_default().insert(predecessor.clone());
         }
     }
 
     /// Adds to a selection the tests that are declared to run before its own.
-    pub(super) fn with_predecessors(&self, selection: &Selection) -> Selection {
+    pub(crate) fn with_predecessors(&self, selection: &Selection) -> Selection {
         let Tests::Only(selected) = &selection.tests else { return selection.clone() };
         let mut seen: BTreeSet<_> = selected.iter().collect();
         let mut pending: Vec<_> = selected.iter().collect();
@@ -94,18 +94,18 @@ impl Subject {
         Selection { tests: Tests::Only(tests), ..selection.clone() }
     }
 
-    pub(super) fn instrument(&self, selection: &Selection) -> Option<Instrumentation> {
+    pub(crate) fn instrument(&self, selection: &Selection) -> Option<Instrumentation> {
         let runner = self.program.runner.as_ref()?;
         runner.instrument(&self.program.invocation, &self.with_predecessors(selection))
     }
 
     /// Returns the name of one of its tests in a report.
-    pub(super) fn full_name(&self, test: &str) -> String {
+    pub(crate) fn full_name(&self, test: &str) -> String {
         if test == WHOLE { self.whole_name.clone() } else { format!("{}{test}", self.prefix) }
     }
 }
 
-pub(super) fn command_text(target: &Target) -> String {
+pub(crate) fn command_text(target: &Target) -> String {
     let words = target.command.iter().map(|word| shell_word(word.as_ref()));
     Vec::from_iter(target.image.clone().into_iter().chain(words)).join(" ")
 }
