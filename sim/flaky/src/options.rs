@@ -1,16 +1,14 @@
 //! The settings of a search, and the progress that it reports.
 
-use std::{
-    collections::BTreeSet,
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, sync::Mutex, time::Duration};
 
 use harness::Date;
 
 use super::{pool::job_count, report::Cause};
-use crate::exec::{schedule::DEFAULT_MAX_DELAY, target::Target};
+use crate::{
+    exec::{schedule::DEFAULT_MAX_DELAY, target::Target},
+    pool::lock,
+};
 
 pub(crate) const DEFAULT_TIME: Duration = Duration::from_secs(120);
 pub const DEFAULT_DIRECTORY: &str = "regressions/flaky";
@@ -123,10 +121,10 @@ pub(crate) struct Meter(Mutex<Progress>);
 
 impl Meter {
     pub(crate) fn read(&self) -> Progress {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0)
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut Progress)) {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut lock(&self.0));
     }
 }

@@ -16,7 +16,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::calendar::{
     DAY, {self},
 };
-use crate::exec::runner::interface::{Selection, Tests};
+use crate::{
+    exec::runner::interface::{Selection, Tests},
+    test_id::TestId,
+};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -73,7 +76,7 @@ pub(super) struct Delays {
     /// Whether threads also get short stalls, of which one becomes the delay.
     pub(super) has_drawn_stalls: bool,
     /// By test, as its first run has had them.
-    pub(super) moments: BTreeMap<String, Moments>,
+    pub(super) moments: BTreeMap<TestId, Moments>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -84,7 +87,7 @@ pub(super) struct Clock {
     pub(super) zone: Option<String>,
     /// The time to which the wall clock is set as each of these tests begins.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) steps: BTreeMap<String, WallTime>,
+    pub(super) steps: BTreeMap<TestId, WallTime>,
 }
 
 /// A time since the Unix epoch. Its text is that of RFC 3339.
@@ -115,13 +118,14 @@ impl From<WallTime> for String {
 
 /// A part of a plan that is one random draw.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Stream {
+pub(super) enum RandomStream {
     Clock,
     Entropy,
     Threads,
 }
 
-pub(super) const STREAMS: [Stream; 3] = [Stream::Clock, Stream::Entropy, Stream::Threads];
+pub(super) const STREAMS: [RandomStream; 3] =
+    [RandomStream::Clock, RandomStream::Entropy, RandomStream::Threads];
 
 /// Combines a seed with a name.
 pub(super) fn derive(seed: u64, name: &str) -> u64 {
@@ -195,18 +199,18 @@ impl Plan {
     }
 
     /// Draws one stream again, both before the first test and after it.
-    pub(super) fn redrawn(&self, stream: Stream, seed: u64, date: Date) -> Self {
+    pub(super) fn redrawn(&self, stream: RandomStream, seed: u64, date: Date) -> Self {
         let mut plan = self.clone();
         match stream {
-            Stream::Threads => {
+            RandomStream::Threads => {
                 plan.threads = draw(seed, "threads");
                 plan.boot_threads = None;
             }
-            Stream::Entropy => {
+            RandomStream::Entropy => {
                 plan.entropy = draw(seed, "entropy");
                 plan.boot_entropy = None;
             }
-            Stream::Clock => {
+            RandomStream::Clock => {
                 let time_of_day = Random::new(seed, "clock").random_range(0..DAY.as_nanos() as u64);
                 let start = calendar::midnight(date) + Duration::from_nanos(time_of_day);
                 plan.clock = Clock { start: WallTime(start), zone: None, steps: BTreeMap::new() };
@@ -221,18 +225,18 @@ impl Plan {
     }
 
     /// Takes one stream from another plan.
-    pub(super) fn with_stream_of(&self, stream: Stream, other: &Self) -> Self {
+    pub(super) fn with_stream_of(&self, stream: RandomStream, other: &Self) -> Self {
         let mut plan = self.clone();
         match stream {
-            Stream::Threads => {
+            RandomStream::Threads => {
                 plan.threads = other.threads;
                 plan.boot_threads = other.boot_threads;
             }
-            Stream::Entropy => {
+            RandomStream::Entropy => {
                 plan.entropy = other.entropy;
                 plan.boot_entropy = other.boot_entropy;
             }
-            Stream::Clock => plan.clock = other.clock.clone(),
+            RandomStream::Clock => plan.clock = other.clock.clone(),
         }
         plan
     }
@@ -254,10 +258,11 @@ impl Plan {
             *tests = tests.iter().map(|test| rename(test)).collect();
         }
         if let Stalls::Delayed(Delays { moments, .. }) = &mut self.stalls {
-            *moments = moments.iter().map(|(test, moments)| (rename(test), *moments)).collect();
+            *moments =
+                moments.iter().map(|(test, moments)| (test.renamed(&rename), *moments)).collect();
         }
         self.clock.steps =
-            self.clock.steps.iter().map(|(test, time)| (rename(test), *time)).collect();
+            self.clock.steps.iter().map(|(test, time)| (test.renamed(&rename), *time)).collect();
     }
 
     /// Moves every time of its clock.
@@ -282,12 +287,12 @@ impl Plan {
     }
 
     /// Returns the delay of a test, or of the set-up that follows it. It does not depend on the other tests of the run.
-    pub(super) fn delay_of(&self, test: &str) -> Option<Delay> {
+    pub(super) fn delay_of(&self, test: &TestId) -> Option<Delay> {
         let Stalls::Delayed(delays) = &self.stalls else { return None };
         Some(Delay {
             kind: delays.kind,
             max: Duration::from_micros(delays.max_us),
-            seed: derive(self.threads.into(), test),
+            seed: derive(self.threads.into(), test.text()),
             moments: delays.moments.get(test).copied().unwrap_or(Moments::UNKNOWN),
         })
     }

@@ -12,22 +12,26 @@ use super::{
     options::{DEFAULT_TIME, Meter, Options},
     report::{Finding, Rate, Report, Verdict},
     run::{
-        record::{Outcome, Record, WHOLE},
+        record::{Outcome, Record},
         watcher::{Abandoned, Watcher},
     },
     saved::Saved,
     search::{
-        phases::{Inputs, search_prepared},
+        phases::search_prepared,
         preparation::{Prepared, prepare},
     },
     trust,
     values::Values,
 };
-use crate::exec::{
-    debugging::RecordedRun,
-    runner::Remarks,
-    suite::Suite,
-    target::{Target, name_of},
+use crate::{
+    exec::{
+        debugging::RecordedRun,
+        runner::Remarks,
+        suite::Suite,
+        target::{Target, name_of},
+    },
+    search::inputs::Inputs,
+    test_id::TestId,
 };
 
 /// An edit can make a failure much rarer than it was.
@@ -78,12 +82,12 @@ pub(crate) fn replay(
         return Err(format!("the command builds no test program `{label}`"));
     };
     let name = subject.full_name(&saved.test);
-    let is_single = saved.test != WHOLE || !subject.has_single_tests;
+    let is_single = saved.test != TestId::Whole || !subject.has_single_tests;
 
     let watcher =
         Watcher { explained: Some(&saved.test), is_recorded, ..Watcher::new(subject, meter) };
     let (recorded, failure) = match watcher.run(&saved.plan) {
-        Ok(mut record) => (record.recorded.take(), failure_in(record, &saved, &name, path)?),
+        Ok(mut record) => (record.facts.recorded.take(), failure_in(&record, &saved, &name, path)?),
         Err(Abandoned::Cancelled) => (None, Some(Replayed::Interrupted)),
         Err(Abandoned::Error(error)) => return Err(error),
     };
@@ -135,18 +139,16 @@ fn target_of(saved: &Target, typed: &Target) -> Result<Target, String> {
 
 /// Returns the result of the saved run, unless the test has passed that.
 fn failure_in(
-    record: Record,
+    record: &Record,
     saved: &Saved,
     name: &str,
     path: &Path,
 ) -> Result<Option<Replayed>, String> {
     let test = record.test(&saved.test);
-    let errors = record.failures_outside_tests().filter(|_| saved.test == WHOLE);
-    let own = test.and_then(|test| test.failure()).cloned();
-    let failures: Vec<_> = own.into_iter().chain(errors).collect();
+    let failures = record.failures_of(&saved.test);
 
-    let same = failures.iter().find(|failure| saved.is_of(&failure.identity()));
-    if let Some(failure) = same.or(failures.first()) {
+    let same = failures.clone().find(|failure| saved.is_of(&failure.identity()));
+    if let Some(failure) = same.or(failures.clone().next()) {
         let mut finding = Finding::of_failure(saved.cause, &saved.summary, failure);
         finding.file = Some(path.into());
         finding.add_threads(record, &saved.plan);
@@ -156,10 +158,10 @@ fn failure_in(
 
     let cause = match test.and_then(|test| test.outcome.as_ref()) {
         Some(Outcome::Passed) => return Ok(None),
-        Some(Outcome::Limited(limit)) => Some(&limit.message),
+        Some(Outcome::Limited(limit)) => Some(limit),
         _ => record.errors.first(),
     };
-    let cause = cause.and_then(|cause| cause.lines().next());
+    let cause = cause.and_then(|cause| cause.message.lines().next());
     let cause = cause.unwrap_or("it may have been renamed, deleted or skipped");
     Err(format!(
         "the test `{}` has no result: {}",

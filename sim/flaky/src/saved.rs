@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::low_level::{ignore_pages, text::one_line};
+use harness::low_level::ignore_pages;
 use serde::{Deserialize, Serialize};
 use sim_image::text::{file, file_name};
 
@@ -15,7 +15,14 @@ use super::{
     plan::{Plan, Stalls, derive},
     report::{Cause, Rate},
 };
-use crate::exec::{runner::interface::Tests, schedule::MAX_STALLS, target::Target};
+use crate::{
+    exec::{
+        runner::interface::Tests,
+        schedule::{MAX_STALLS, parse_toml},
+        target::Target,
+    },
+    test_id::TestId,
+};
 
 const FORMAT: u32 = 1;
 const MAX_FILE_MEBIBYTES: u64 = 16;
@@ -29,7 +36,7 @@ pub struct Saved {
     format: u32,
     /// The label of the test program, if the command builds several, and the test's name in that.
     pub(super) program: Option<String>,
-    pub(super) test: String,
+    pub(super) test: TestId,
     pub(super) cause: Cause,
     pub(super) summary: String,
     /// The assertion or the crash that identifies the failure. With variables it is a digest, because a message may quote them.
@@ -41,14 +48,14 @@ pub struct Saved {
 
 /// The part of a file that every format has.
 #[derive(Deserialize)]
-struct Header {
+struct Versioned {
     format: u32,
 }
 
 /// The fields of a new [`Saved`] that describe its failure.
 pub(super) struct Description<'a> {
     pub(super) program: Option<&'a str>,
-    pub(super) test: &'a str,
+    pub(super) test: &'a TestId,
     pub(super) cause: Cause,
     pub(super) summary: &'a str,
     pub(super) identity: &'a str,
@@ -74,7 +81,7 @@ impl Saved {
         Self {
             format: FORMAT,
             program: description.program.map(Into::into),
-            test: description.test.into(),
+            test: description.test.clone(),
             cause: description.cause,
             summary: description.summary.into(),
             identity: if target.env.is_empty() {
@@ -90,7 +97,7 @@ impl Saved {
 
     /// Changes each text that has the name of a test.
     pub(super) fn with_texts(mut self, change: impl Fn(&str) -> String) -> Self {
-        self.test = change(&self.test);
+        self.test = self.test.renamed(&change);
         self.summary = change(&self.summary);
         self.plan.rename_tests(change);
         self
@@ -102,18 +109,13 @@ impl Saved {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        let located = |error: toml::de::Error| {
-            let line = file::line_at(text, error.span().map_or(0, |span| span.start));
-            format!("line {line}: {}", one_line(error.message()))
-        };
-
-        let Header { format } = toml::from_str(text).map_err(located)?;
+        let Versioned { format } = parse_toml(text)?;
         if format != FORMAT {
             return Err(format!(
                 "it has format {format}, and this version reads only {FORMAT}; upgrade orrery-sim"
             ));
         }
-        let saved: Self = toml::from_str(text).map_err(located)?;
+        let saved: Self = parse_toml(text)?;
 
         if matches!(&saved.plan.stalls, Stalls::Listed(stalls) if stalls.len() > MAX_STALLS) {
             return Err(format!("it may list at most {MAX_STALLS} stalls"));
@@ -162,7 +164,8 @@ impl Saved {
             if stem.is_empty() { "test" } else { &stem[..stem.len().min(MAX_STEM_CHARACTERS)] };
 
         // Names may differ only in what the stem leaves out.
-        let hash = derive(derive(0, self.program.as_deref().unwrap_or(name)), &self.test) as u32;
+        let hash =
+            derive(derive(0, self.program.as_deref().unwrap_or(name)), self.test.text()) as u32;
         let path_of = |cause: Cause| directory.join(format!("{stem}-{cause}-{hash:08x}.toml"));
         let path = path_of(self.cause);
 

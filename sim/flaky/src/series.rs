@@ -4,12 +4,9 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use super::{
     plan::Plan,
-    run::{
-        record::{Record, TestRun},
-        watcher::Watcher,
-    },
+    run::{record::Record, watcher::Watcher},
 };
-use crate::exec::runner::interface::Tests;
+use crate::{exec::runner::interface::Tests, run::record::Failure};
 
 /// The number of times that the first series of a program divides its tests. If every run crashes, each costs two more.
 const MAX_SPLITS: usize = 8;
@@ -19,7 +16,7 @@ const MAX_SPLITS: usize = 8;
 pub(super) struct Listing {
     pub(super) names: Vec<String>,
     pub(super) declared_order: Vec<(String, String)>,
-    errors: Vec<String>,
+    errors: Vec<Failure>,
     /// Whether its run has passed. Only then does the lack of a name show that the program has no test.
     pub(super) has_succeeded: bool,
 }
@@ -31,7 +28,7 @@ impl Listing {
         }
 
         let record = watcher.run_until_cancelled(&baseline.with_tests(Tests::List))?;
-        let has_succeeded = record.ending.is_success() && record.errors.is_empty();
+        let has_succeeded = record.facts.ending.is_success() && record.errors.is_empty();
         Ok(Self {
             names: record.listed,
             declared_order: record.declared_order,
@@ -95,7 +92,7 @@ impl<'a> Series<'a> {
             runs.push((plan, record));
 
             // A further run has other tests, and must not evict the snapshot of the plan's family.
-            watcher.origin = None;
+            watcher.snapshot = None;
         }
         Ok(())
     }
@@ -108,16 +105,16 @@ impl<'a> Series<'a> {
         record: &mut Record,
     ) -> Result<(), String> {
         let done_before = self.done.len();
-        let results = record.single_tests().filter(|test| test.outcome.is_some());
-        self.done.extend(results.map(|test| test.name.clone()));
+        let results = record.tests.iter().filter(|(_, test)| test.outcome.is_some());
+        self.done.extend(results.map(|(name, _)| name.clone()));
         let has_progress = self.done.len() > done_before;
 
-        let has_error = record.tests[0].has_problem() || !record.errors.is_empty();
-        if !has_error && !record.tests.iter().any(TestRun::has_problem) {
+        let has_error = record.whole.has_problem() || !record.errors.is_empty();
+        if !has_error && !record.has_problem() {
             return Ok(());
         }
 
-        let may_have_crashed = has_error && !record.ending.is_success();
+        let may_have_crashed = has_error && !record.facts.ending.is_success();
         self.learn_tests(watcher, may_have_crashed, record)?;
         let mut rest = self.rest();
 
@@ -156,7 +153,7 @@ impl<'a> Series<'a> {
             self.known = listing.names.into();
 
             // A file that cannot be imported has no test, so no further run will load it.
-            let is_new = |error: &String| !record.errors.contains(error);
+            let is_new = |error: &Failure| !record.errors.contains(error);
             let errors: Vec<_> = listing.errors.into_iter().filter(is_new).collect();
             record.errors.extend(errors);
         }

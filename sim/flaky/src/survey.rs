@@ -11,13 +11,13 @@ use super::{
     plan::{Delays, Plan, Stalls, derive},
     run::{
         activity::{Activity, MIN_IDLE_TIME},
-        record::{Outcome, Record, TestRun, WHOLE},
+        record::{Outcome, Record, TestRun},
         set_up::SetUp,
         watcher::Watcher,
     },
     series::Series,
 };
-use crate::exec::runner::interface::Tests;
+use crate::{exec::runner::interface::Tests, test_id::TestId};
 
 /// With fewer tests, the one that does least need not show what the runner does by itself.
 const MIN_TESTS_FOR_BASELINE: usize = 8;
@@ -43,7 +43,7 @@ pub(super) struct ClockProfile {
     /// The uptime at which the first begins.
     pub(super) lead: Duration,
     /// By test, the times since its begin.
-    pub(super) reads: Vec<(String, Vec<Duration>)>,
+    pub(super) reads: Vec<(TestId, Vec<Duration>)>,
     pub(super) cost: u64,
 }
 
@@ -56,9 +56,9 @@ pub(super) struct Survey {
     pub(super) reported: Vec<String>,
     pub(super) profiles: Vec<TestProfile>,
     /// By test, also for the whole program.
-    activities: BTreeMap<String, Activity>,
+    activities: BTreeMap<TestId, Activity>,
     /// The same for the time after each test, and before the first.
-    set_ups: BTreeMap<String, SetUp>,
+    set_ups: BTreeMap<TestId, SetUp>,
     /// The work of a run without a test, in system calls.
     pub(super) start_cost: u64,
     /// Whether that start is worth a snapshot.
@@ -77,35 +77,32 @@ impl Survey {
         Series::first(plan, listed).run(watcher, &mut runs)?;
 
         let first = &runs[0].1;
-        let tests = Vec::from_iter(runs.iter().flat_map(|(_, record)| record.single_tests()));
-        let tests = tests.iter().copied();
+        let tests = runs.iter().flat_map(|(_, record)| &record.tests);
+        let reported: Vec<_> = tests.clone().map(|(name, _)| name.clone()).collect();
         let mut seen = BTreeSet::new();
         let all_listed = runs.iter().flat_map(|(_, record)| &record.listed);
-        let all_names = listed.iter().chain(all_listed).chain(tests.clone().map(|test| &test.name));
+        let all_names = listed.iter().chain(all_listed).chain(&reported);
         let names = all_names.filter(|name| seen.insert(*name)).cloned().collect();
 
-        let ran = Vec::from_iter(
-            tests.clone().filter(|test| !matches!(test.outcome, None | Some(Outcome::Skipped))),
-        );
+        let has_run = |test: &&TestRun| !matches!(test.outcome, None | Some(Outcome::Skipped));
+        let ran: Vec<_> = tests.clone().map(|(_, test)| test).filter(has_run).collect();
         let baseline = baseline_of(&ran).filter(|_| watcher.subject.abilities.reports_begin);
-        let profile = |test: &TestRun| TestProfile {
-            name: test.name.clone(),
+        let profile = |(name, test): &(String, TestRun)| TestProfile {
+            name: name.clone(),
             is_focused: baseline.is_none_or(|baseline| exceeds(test.activity, baseline)),
             cost: test.activity.cost,
             outcome: test.outcome.clone(),
         };
 
-        let cost_of_tests: u64 = first.single_tests().map(|test| test.activity.cost).sum();
-        let start_cost = first.cost.saturating_sub(cost_of_tests).max(1);
-        let with_whole = tests.clone().chain(&first.tests[..1]);
+        let start_cost = first.facts.cost.saturating_sub(first.cost_of_tests()).max(1);
+        let singles = tests.clone().map(|(name, test)| (TestId::single(name), test));
+        let with_whole = singles.chain([(TestId::Whole, &first.whole)]);
         Ok(Self {
             names,
-            reported: tests.clone().map(|test| test.name.clone()).collect(),
-            profiles: tests.clone().map(profile).collect(),
-            activities: with_whole.clone().map(|test| (test.name.clone(), test.activity)).collect(),
-            set_ups: with_whole
-                .map(|test| (test.name.clone(), test.set_up_after.clone()))
-                .collect(),
+            reported,
+            profiles: tests.map(profile).collect(),
+            activities: with_whole.clone().map(|(id, test)| (id, test.activity)).collect(),
+            set_ups: with_whole.map(|(id, test)| (id, test.set_up_after.clone())).collect(),
             start_cost,
             shares_start: watcher.subject.abilities.reports_begin && start_cost >= MIN_SHARED_START,
             clock: None,
@@ -131,16 +128,15 @@ impl Survey {
         max: Duration,
         has_drawn_stalls: bool,
     ) -> Plan {
-        let of_test = |(name, activity): (&String, &Activity)| (name.clone(), activity.moments());
-        let of_set_up = |(name, set_up): (&String, &SetUp)| {
-            (name.clone(), set_up.moments(derive(plan.threads.into(), name)))
+        let of_test = |(test, activity): (&TestId, &Activity)| (test.clone(), activity.moments());
+        let of_set_up = |(test, set_up): (&TestId, &SetUp)| {
+            (test.clone(), set_up.moments(derive(plan.threads.into(), test.text())))
         };
         let moments = match &plan.selection.tests {
             _ if plan.disturbs_set_up => self.set_ups.iter().map(of_set_up).collect(),
             Tests::Only(names) => {
-                let activities =
-                    names.iter().filter_map(|name| self.activities.get_key_value(name));
-                activities.map(of_test).collect()
+                let tests = names.iter().map(|name| TestId::single(name));
+                tests.filter_map(|test| self.activities.get_key_value(&test)).map(of_test).collect()
             }
             _ => self.activities.iter().map(of_test).collect(),
         };
@@ -158,24 +154,23 @@ impl Survey {
         let abilities = watcher.subject.abilities;
         let (plan, first) = &self.runs[0];
         let can_run =
-            |test: &&TestRun| test.failure().map_or(test.has_passed(), |failure| !failure.is_fatal);
-        let ran = Vec::from_iter(
-            self.runs.iter().flat_map(|(_, record)| record.single_tests()).filter(can_run),
-        );
+            |test: &TestRun| test.failure().map_or(test.has_passed(), |failure| !failure.is_fatal);
+        let tests = self.runs.iter().flat_map(|(_, record)| &record.tests);
+        let ran: Vec<_> = tests.filter(|(_, test)| can_run(test)).collect();
 
         // A runner may read the clock for each test, to report its duration.
-        let counts = ran.iter().map(|test| test.wall_reads.len());
+        let counts = ran.iter().map(|(_, test)| test.wall_reads.len());
         let of_runner = counts.min().filter(|_| ran.len() >= MIN_TESTS_FOR_BASELINE).unwrap_or(0);
-        let readers = ran.iter().filter(|test| {
+        let readers = ran.iter().filter(|(name, test)| {
             test.wall_reads.len() > of_runner
                 && test.activity.cost <= MAX_SHARED_COST
-                && is_wanted(&test.name)
+                && is_wanted(name)
         });
-        let readers = Vec::from_iter(readers.map(|test| test.name.clone()));
+        let readers: Vec<_> = readers.map(|(name, _)| name.clone()).collect();
 
         // Without a reader among the tests, the boundaries still reach the code that runs before them.
         let is_subset =
-            abilities.selects && !readers.is_empty() && readers.len() < first.tests.len() - 1;
+            abilities.selects && !readers.is_empty() && readers.len() < first.tests.len();
         let tests = if is_subset { Tests::Only(readers) } else { plan.selection.tests.clone() };
         let own_run = is_subset
             .then(|| watcher.run_until_cancelled(&plan.with_tests(tests.clone())))
@@ -183,12 +178,12 @@ impl Survey {
         let record = own_run.as_ref().unwrap_or(first);
 
         let begun =
-            record.tests.iter().filter(|test| (test.name != WHOLE) == abilities.reports_begin);
+            record.all_tests().filter(|(id, _)| (*id != TestId::Whole) == abilities.reports_begin);
         self.clock = Some(ClockProfile {
             tests,
-            lead: begun.clone().map(|test| test.uptimes.start).min().unwrap_or_default(),
-            reads: begun.map(|test| (test.name.clone(), test.wall_reads.clone())).collect(),
-            cost: record.cost,
+            lead: begun.clone().map(|(_, test)| test.uptimes.start).min().unwrap_or_default(),
+            reads: begun.map(|(id, test)| (id, test.wall_reads.clone())).collect(),
+            cost: record.facts.cost,
         });
         Ok(())
     }

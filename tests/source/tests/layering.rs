@@ -34,7 +34,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 13] = [
+const LAYERS: [(&str, &str, &str); 15] = [
     (
         "kv/src",
         "core",
@@ -68,6 +68,12 @@ const LAYERS: [(&str, &str, &str); 13] = [
         "",
         "exec flaky operations < protocol < web < instance < program < config < cli",
     ),
+    (
+        "sim/flaky/src",
+        "",
+        "calendar pool report test_id trust < exec < options plan values < run saved < series < survey < diagnosis < search < builder command replay < cli",
+    ),
+    ("sim/flaky/src", "cli", "debugger machine remark < exec flaky"),
     (
         "sim/linux/src",
         "",

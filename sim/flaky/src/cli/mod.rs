@@ -4,3 +4,4 @@ mod debugger;
 pub mod exec;
 pub mod flaky;
 mod machine;
+mod remark;

@@ -10,11 +10,11 @@ use crate::{
     calendar::{DAY, HOUR, MINUTE, text_of},
     plan::{Plan, WallTime},
     report::Cause,
-    run::record::WHOLE,
 };
 
 /// A shift of this many days leaves the end of a month and a change of the zone's time, and changes the day of the week.
 const DAYS_AWAY: u32 = 10;
+const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// A part of the time.
 struct Unit {
@@ -51,19 +51,19 @@ const UNITS: [Unit; 5] = [
         across: "fails across the end of a second",
         within: "fails at some fractions of a second",
     },
-    Unit { length: Duration::from_millis(1), count: 437, across: PHASE, within: PHASE },
+    Unit { length: MILLISECOND, count: 437, across: PHASE, within: PHASE },
 ];
 const PHASE: &str = "fails at some phases of the wall clock within a millisecond";
 
 /// Returns whether the failure stays in a run whose clock makes no step, and adopts that run.
 pub(super) fn confirm(lab: &mut Lab<'_>) -> bool {
-    let name = if lab.case.watcher.subject.abilities.reports_begin { lab.case.test } else { WHOLE };
-    let Some(test) = lab.record.test(name) else { return false };
+    let timed = lab.case.timed_test();
+    let Some(test) = lab.record.test(timed) else { return false };
 
     // The step that is left has no length. It keeps the plan valid if the runner's start becomes a little longer.
     let mut plan = lab.plan.clone();
     plan.clock.start = WallTime(test.wall_start.saturating_sub(test.uptimes.start));
-    plan.clock.steps.retain(|stepped, _| stepped == name);
+    plan.clock.steps.retain(|stepped, _| stepped == timed);
     lab.adopt(plan)
 }
 
@@ -88,8 +88,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
     }
 
     // Without the runner's report of a test's begin, it may have run at any time of the run.
-    let name = if lab.case.watcher.subject.abilities.reports_begin { lab.case.test } else { WHOLE };
-    let test = lab.record.test(name).unwrap_or(lab.victim());
+    let test = lab.record.test(lab.case.timed_test()).unwrap_or(lab.victim());
     let start = lab.plan.clock.start.0.min(test.wall_start);
     let end = test.wall_start + (test.uptimes.end - test.uptimes.start);
     let contains_end_of = |length: Duration| {
@@ -110,7 +109,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
     let date = &time[..10];
     let time_of_day = &time[11..19];
     match finest {
-        Some(unit) if unit.across == PHASE && fails_at_any_phase(lab, shift) => {
+        Some(unit) if unit.length == MILLISECOND && fails_at_any_phase(lab, shift) => {
             condition(format!("fails on {date}, and on later days"))
         }
         Some(unit)

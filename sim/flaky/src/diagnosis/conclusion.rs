@@ -12,13 +12,14 @@ use super::{
     margin, order, stalls, streams, tracer,
 };
 use crate::{
-    exec::{Ending, race::is_heading_of_last_stalls, runner::interface::Tests},
+    exec::{Ending, notes::is_heading_of_last_stalls, runner::interface::Tests},
     plan::{Plan, Stalls},
     report::{Cause, Finding},
     run::{
-        record::{Failure, Record, WHOLE},
+        record::{Failure, Record},
         watcher::{Abandoned, Watcher},
     },
+    test_id::TestId,
 };
 
 /// The number of times that a margin is replaced by a shorter one, at most. Each costs the experiments on another failure.
@@ -81,7 +82,7 @@ fn diagnose_plan(case: Case<'_>, failure: &Failure) -> Diagnosis {
     };
 
     // A replay has a cold start, so both the first experiment and the last must have one.
-    let cold = Watcher { deadline: None, origin: None, ..case.watcher };
+    let cold = Watcher { deadline: None, snapshot: None, ..case.watcher };
     let mut lab = match first_failing_run(Case { watcher: cold, ..case }) {
         Ok(Some((plan, record))) => Lab::new(case, plan, record),
         Err(Abandoned::Cancelled) if is_stepped => return Diagnosis::Unconfirmed,
@@ -120,7 +121,7 @@ fn diagnose_plan(case: Case<'_>, failure: &Failure) -> Diagnosis {
         && cold.run(&lab.plan).is_ok_and(|record| !has_failure(&record))
     {
         // The snapshot has misled the experiments.
-        let watcher = Watcher { origin: None, ..case.watcher };
+        let watcher = Watcher { snapshot: None, ..case.watcher };
         return diagnose_plan(Case { watcher, ..case }, failure);
     }
     Diagnosis::Found(Box::new(explain(&lab, condition, explained)), Box::new(lab.plan))
@@ -169,9 +170,9 @@ fn find_condition(lab: &mut Lab<'_>) -> Result<Condition, Diagnosis> {
 fn is_check_of_suite(lab: &mut Lab<'_>) -> bool {
     let tests = &lab.plan.selection.tests;
     let is_part = *tests != Tests::All && tests != lab.case.survey.tests();
-    let is_exit_code = lab.case.test == WHOLE
+    let is_exit_code = *lab.case.test == TestId::Whole
         && lab.record.errors.is_empty()
-        && matches!(lab.record.ending, Ending::Exited(_));
+        && matches!(lab.record.facts.ending, Ending::Exited(_));
 
     let plan = lab.plan.clone();
     is_part && is_exit_code && plan.stalls == Stalls::None && lab.always_fails(&plan, PART_DRAWS)
@@ -187,7 +188,7 @@ fn explain(lab: &Lab<'_>, condition: Condition, explained: Option<Record>) -> Fi
         ..Finding::of_failure(condition.cause, &condition.summary, &failure)
     };
     if let Some(record) = explained {
-        finding.add_threads(record, &lab.plan);
+        finding.add_threads(&record, &lab.plan);
     }
 
     if let Some(margin_us) = finding.margin_us {
@@ -234,13 +235,14 @@ impl Finding {
     }
 
     /// Takes the description of the threads from an explained run.
-    pub(crate) fn add_threads(&mut self, record: Record, plan: &Plan) {
+    pub(crate) fn add_threads(&mut self, record: &Record, plan: &Plan) {
         // Without a stall, the lines list switches between threads. Those explain only a race, or a hang.
-        let is_stuck = !matches!(record.ending, Ending::Exited(_));
+        let is_stuck = !matches!(record.facts.ending, Ending::Exited(_));
         if plan.stalls != Stalls::None || self.cause == Cause::Race || is_stuck {
-            self.details = record.details.iter().map(|line| with_relative_paths(line)).collect();
+            self.details =
+                record.facts.details().iter().map(|line| with_relative_paths(line)).collect();
         }
-        self.timeline = record.timeline;
+        self.timeline.clone_from(&record.timeline);
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
         watcher::{Abandoned, Watcher},
     },
     survey::Survey,
+    test_id::TestId,
 };
 
 /// One failure of one test.
@@ -22,9 +23,9 @@ use crate::{
 pub(crate) struct Case<'a> {
     pub(crate) watcher: Watcher<'a>,
     pub(crate) survey: &'a Survey,
-    pub(crate) test: &'a str,
-    /// Whether a run can have only this test. That is not so if it needs an earlier one.
-    pub(crate) can_run_alone: bool,
+    pub(crate) test: &'a TestId,
+    /// The name by which a run can have only this test. There is none if it needs an earlier one.
+    pub(crate) selectable: Option<&'a str>,
     pub(crate) identity: &'a str,
     pub(crate) failing: &'a Plan,
     pub(crate) passing: &'a Plan,
@@ -63,7 +64,12 @@ pub(super) struct Lab<'a> {
 impl Case<'_> {
     /// Returns this failure as a run has had it, if it has.
     pub(super) fn failed_in(&self, record: &Record) -> Option<Failure> {
-        record.failure_of(self.test, self.identity)
+        record.failure_of(self.test, self.identity).cloned()
+    }
+
+    /// Returns the test whose begin a run can see: this one, or else the whole program.
+    pub(super) fn timed_test(&self) -> &TestId {
+        if self.watcher.subject.abilities.reports_begin { self.test } else { &TestId::Whole }
     }
 
     pub(super) fn run(&self, plan: &Plan) -> Result<Record, Abandoned> {
@@ -121,7 +127,7 @@ impl<'a> Lab<'a> {
     /// Returns a seed that no earlier experiment has had.
     pub(super) fn draw_seed(&mut self) -> u64 {
         self.draws += 1;
-        derive(self.draws, self.case.test)
+        derive(self.draws, self.case.test.text())
     }
 
     /// Draws all streams of a plan again.

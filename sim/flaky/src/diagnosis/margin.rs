@@ -29,7 +29,7 @@ pub(super) fn find_shorter_delay(
 ) -> Result<Option<Plan>, Abandoned> {
     let margin = Duration::from_micros(margin_us);
     let draw = |number: u64, limit: Duration| {
-        let sibling = plan.sibling(derive(margin_us + number, case.test));
+        let sibling = plan.sibling(derive(margin_us + number, case.test.text()));
 
         // A hold ends 5% before its limit, and the pauses of a slow machine take half of theirs.
         match number % 4 {

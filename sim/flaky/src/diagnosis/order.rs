@@ -12,7 +12,7 @@ use crate::{
     exec::runner::interface::{Order, Selection, Tests},
     plan::{Plan, Stalls},
     report::Cause,
-    run::record::Record,
+    run::record::{Record, TestRun},
 };
 
 /// The draws with which a test alone must pass, before its failure is taken to need the others. A test that fails half of its runs
@@ -33,43 +33,48 @@ const MAX_NAMED_TESTS: usize = 3;
 
 /// Returns a plan with only the test of a case, if its runner can do that.
 pub(super) fn alone(case: Case<'_>, plan: &Plan) -> Option<Plan> {
-    let selection =
-        Selection { tests: Tests::Only(vec![case.test.into()]), ..Selection::default() };
-    case.can_run_alone.then(|| plan.with_selection(selection))
+    let tests = Tests::Only(vec![case.selectable?.into()]);
+    Some(plan.with_selection(Selection { tests, ..Selection::default() }))
 }
 
 fn has_others(record: &Record) -> bool {
     record
-        .single_tests()
-        .filter(|test| {
+        .tests
+        .iter()
+        .filter(|(_, test)| {
             test.uptimes.end > test.uptimes.start || test.failure().is_some() || test.has_passed()
         })
         .count()
         > 1
 }
 
+/// Iterates over the single tests of the failing run, without the victim.
+fn others_of<'a>(lab: &'a Lab<'_>) -> impl Iterator<Item = &'a (String, TestRun)> {
+    let victim = lab.case.test.name();
+    lab.record.tests.iter().filter(move |(name, _)| victim != Some(name))
+}
+
 /// Returns whether another test has run at the same time as the victim.
 fn has_overlap(lab: &Lab<'_>) -> bool {
     let victim = lab.victim();
-    let mut others = lab.record.single_tests().filter(|test| test.name != victim.name);
-    others.any(|test| {
+    others_of(lab).any(|(_, test)| {
         test.uptimes.start < victim.uptimes.end && victim.uptimes.start < test.uptimes.end
     })
 }
 
 /// Returns the tests that have ended before one has begun.
 fn predecessors(record: &Record, name: &str) -> Vec<String> {
-    let Some(position) = record.tests.iter().position(|test| test.name == name) else {
+    let Some(position) = record.tests.iter().position(|(other, _)| other == name) else {
         return Vec::new();
     };
-    let start = record.tests[position].uptimes.start;
+    let start = record.tests[position].1.uptimes.start;
 
     // A report that comes only in the end gives all tests one time, but keeps their order.
-    let earlier = record.tests.iter().enumerate().skip(1).filter(|(index, test)| {
+    let earlier = record.tests.iter().enumerate().filter(|(index, (_, test))| {
         (test.uptimes.end, *index) < (start, position)
             && (test.has_passed() || test.failure().is_some())
     });
-    earlier.map(|(_, test)| test.name.clone()).collect()
+    earlier.map(|(_, (name, _))| name.clone()).collect()
 }
 
 /// Looks for the failure in runs of the test alone, with other draws. Returns whether it has adopted one.
@@ -81,9 +86,10 @@ pub(super) fn isolate(lab: &mut Lab<'_>) -> bool {
     let draws = if alone.stalls == Stalls::None {
         ALONE_DRAWS
     } else {
-        let of_others: u64 = lab.record.single_tests().map(|test| test.activity.cost).sum();
-        let cost = (lab.record.cost + lab.victim().activity.cost).saturating_sub(of_others).max(1);
-        (ALONE_COST_FACTOR * lab.record.cost / cost).clamp(ALONE_COST_FACTOR, MAX_ALONE_DRAWS)
+        let of_others = lab.record.cost_of_tests();
+        let cost =
+            (lab.record.facts.cost + lab.victim().activity.cost).saturating_sub(of_others).max(1);
+        (ALONE_COST_FACTOR * lab.record.facts.cost / cost).clamp(ALONE_COST_FACTOR, MAX_ALONE_DRAWS)
             as usize
     };
 
@@ -113,7 +119,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Option<Condition> {
     }
 
     // Go's parallel tests overlap in any plan.
-    if lab.case.can_run_alone && has_overlap(lab) {
+    if lab.case.selectable.is_some() && has_overlap(lab) {
         return Some(find_partner(lab));
     }
     lab.adopt(
@@ -127,15 +133,19 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Option<Condition> {
     {
         return None;
     }
-    if alone(lab.case, &plan).is_none() {
+    let Some(victim) = lab.case.selectable else {
         return Some(Condition::new(Cause::Order, "fails in some orders of the tests"));
+    };
+    if has_others(&lab.record) {
+        Some(find_polluter(lab, victim))
+    } else {
+        find_state_setter(lab, victim)
     }
-    if has_others(&lab.record) { Some(find_polluter(lab)) } else { find_state_setter(lab) }
 }
 
 fn condition(lab: &Lab<'_>, words: &str, tests: &[String]) -> Condition {
     let other_tests = Vec::from_iter(
-        tests.iter().take(MAX_PARTNERS).map(|test| lab.case.watcher.subject.full_name(test)),
+        tests.iter().take(MAX_PARTNERS).map(|test| lab.case.watcher.subject.prefixed(test)),
     );
     let named = if tests.len() > MAX_NAMED_TESTS {
         format!("{}, such as {}", count(tests.len(), "other test"), other_tests[0])
@@ -145,21 +155,21 @@ fn condition(lab: &Lab<'_>, words: &str, tests: &[String]) -> Condition {
     Condition { other_tests, ..Condition::new(Cause::Order, format!("{words} {named}")) }
 }
 
-fn find_polluter(lab: &mut Lab<'_>) -> Condition {
+fn find_polluter(lab: &mut Lab<'_>, victim: &str) -> Condition {
     let case = lab.case;
-    let candidates = predecessors(&lab.record, case.test);
+    let candidates = predecessors(&lab.record, victim);
     if candidates.is_empty() {
         return Condition::new(Cause::Order, "fails if other tests are loaded with it");
     }
 
     let plan = lab.plan.clone();
     let (plan, polluters) =
-        bisect(lab, plan, candidates, &|record| case.failed_in(record).is_some());
+        bisect(lab, victim, plan, candidates, &|record| case.failed_in(record).is_some());
     lab.adopt(plan);
     condition(lab, "fails after", &polluters)
 }
 
-fn find_state_setter(lab: &mut Lab<'_>) -> Option<Condition> {
+fn find_state_setter(lab: &mut Lab<'_>, victim: &str) -> Option<Condition> {
     let case = lab.case;
     let passes = |record: &Record| record.test(case.test).is_some_and(|test| test.has_passed());
 
@@ -168,20 +178,21 @@ fn find_state_setter(lab: &mut Lab<'_>) -> Option<Condition> {
     for _ in 0..ROBUST_DRAWS {
         let plan = lab.redrawn(&case.passing.with_stalls(Stalls::None));
         let record = lab.run(&plan).filter(passes)?;
-        passing = Some((plan, predecessors(&record, case.test)));
+        passing = Some((plan, predecessors(&record, victim)));
     }
 
     let (plan, candidates) = passing?;
     if candidates.is_empty() {
         return Some(Condition::new(Cause::Order, "fails unless other tests are loaded with it"));
     }
-    let (_, setters) = bisect(lab, plan, candidates, &passes);
+    let (_, setters) = bisect(lab, victim, plan, candidates, &passes);
     Some(condition(lab, "fails unless it runs after", &setters))
 }
 
 /// Reduces the tests before the victim, while its run keeps a property. Returns the last plan with that, and the tests that are left.
 fn bisect(
     lab: &mut Lab<'_>,
+    victim: &str,
     mut plan: Plan,
     mut candidates: Vec<String>,
     holds: &dyn Fn(&Record) -> bool,
@@ -201,7 +212,7 @@ fn bisect(
             1 => first.to_vec(),
             _ => Vec::from_iter(candidates.iter().filter(|_| random.random_bool(0.75)).cloned()),
         };
-        tests.push(lab.case.test.into());
+        tests.push(victim.into());
 
         let keeps_order = fruitless < candidates.len().min(2) as u32
             || !lab.case.watcher.subject.abilities.shuffles;
@@ -216,8 +227,7 @@ fn bisect(
             side_by_side: false,
         });
 
-        let earlier =
-            lab.run(&tried).filter(holds).map(|record| predecessors(&record, lab.case.test));
+        let earlier = lab.run(&tried).filter(holds).map(|record| predecessors(&record, victim));
         match earlier.filter(|earlier| {
             !earlier.is_empty() && (earlier.len() < candidates.len() || candidates.len() == 1)
         }) {
@@ -236,20 +246,18 @@ fn bisect(
 /// Looks for one test beside which the victim fails. Each pair needs new draws, because its threads run in another order.
 fn find_partner(lab: &mut Lab<'_>) -> Condition {
     let victim = lab.victim().uptimes.clone();
-    let mut others = Vec::from_iter(lab.record.single_tests().filter(|test| {
-        test.name != lab.case.test
-            && test.uptimes.start <= victim.end
-            && (test.has_passed() || test.failure().is_some())
+    let mut others = Vec::from_iter(others_of(lab).filter(|(_, test)| {
+        test.uptimes.start <= victim.end && (test.has_passed() || test.failure().is_some())
     }));
 
     // Those that have run beside it come first, and then those that have ended just before.
-    others.sort_by_key(|test| victim.start.saturating_sub(test.uptimes.end));
-    let partners = Vec::from_iter(others.iter().take(MAX_PARTNERS).map(|test| test.name.clone()));
+    others.sort_by_key(|(_, test)| victim.start.saturating_sub(test.uptimes.end));
+    let partners = Vec::from_iter(others.iter().take(MAX_PARTNERS).map(|(name, _)| name.clone()));
 
-    if alone(lab.case, &lab.plan).is_some() {
+    if let Some(name) = lab.case.selectable {
         for partner in partners.iter().cycle().take(MAX_PAIR_RUNS) {
-            let tests = Tests::Only(vec![partner.clone(), lab.case.test.into()]);
-            let is_pair = lab.record.single_tests().count() == 2;
+            let tests = Tests::Only(vec![partner.clone(), name.into()]);
+            let is_pair = lab.record.tests.len() == 2;
             let pair = lab.redrawn(&lab.plan.with_tests(tests));
             if is_pair || lab.adopt(pair) {
                 lab.adopt(lab.plan.with_stalls(Stalls::None));

@@ -37,7 +37,7 @@ fn capped(stalls: &[Stall], cap_us: u64) -> Vec<Stall> {
 /// The failure must need its stalls.
 pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
     let is_delayed = !matches!(lab.plan.stalls, Stalls::Drawn);
-    if !lab.adopt(lab.plan.with_stalls(Stalls::Listed(lab.record.stalls.clone()))) {
+    if !lab.adopt(lab.plan.with_stalls(Stalls::Listed(lab.record.facts.stalls.clone()))) {
         return if is_delayed {
             Condition::new(Cause::Wait, "fails if a thread is late")
         } else {
@@ -49,7 +49,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
     let mut stalls = shrink(lab, |shrinker| shrinker.shrink());
     if let [stall @ Stall { pass: Occurrence::Every, .. }] = &stalls[..] {
         // All its passes together must be as short as the stall of a race.
-        let cap_us = (race_us / lab.record.stalls.len().max(1) as u64).max(1);
+        let cap_us = (race_us / lab.record.facts.stalls.len().max(1) as u64).max(1);
         let short = Stalls::Listed(capped(std::slice::from_ref(stall), cap_us));
         if lab.adopt(lab.plan.with_stalls(short)) {
             return Condition::new(Cause::Race, "needs a stall at every pass of one place");
@@ -114,8 +114,9 @@ fn merge(lab: &mut Lab<'_>, stalls: &[Stall], cap_us: u64) -> Option<Stall> {
 /// Adopts the fewest stalls that have the failure, and returns them.
 fn shrink(lab: &mut Lab<'_>, method: fn(Shrinker<'_>) -> Shrunk) -> Vec<Stall> {
     let trial =
-        |candidate: &Candidate| Some(lab.failing_run(&plan_of(&lab.plan, candidate))?.stalls);
-    let failed = Candidate { seed: lab.plan.threads.into(), stalls: lab.record.stalls.clone() };
+        |candidate: &Candidate| Some(lab.failing_run(&plan_of(&lab.plan, candidate))?.facts.stalls);
+    let failed =
+        Candidate { seed: lab.plan.threads.into(), stalls: lab.record.facts.stalls.clone() };
 
     // The bisection needs some of the time too.
     let now = Instant::now();

@@ -5,7 +5,7 @@ use super::{
     lab::{Condition, Lab},
 };
 use crate::{
-    plan::{STREAMS, Stream},
+    plan::{RandomStream, STREAMS},
     report::Cause,
 };
 
@@ -15,7 +15,7 @@ const CONFIRMING_DRAWS: usize = 3;
 const COMPARING_DRAWS: usize = 8;
 
 /// Returns the number of draws of one stream that lose the failure. It stops after `enough`.
-fn losses(lab: &mut Lab<'_>, stream: Stream, draws: usize, enough: usize) -> usize {
+fn losses(lab: &mut Lab<'_>, stream: RandomStream, draws: usize, enough: usize) -> usize {
     let plan = lab.plan.clone();
     let is_lost = |_: &usize| {
         let redrawn = plan.redrawn(stream, lab.draw_seed(), lab.case.date);
@@ -35,7 +35,7 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
         }
 
         // Both other streams move the clock, so they would seem needed too.
-        if needed == [Stream::Clock] {
+        if needed == [RandomStream::Clock] {
             return clock::find_condition(lab);
         }
     }
@@ -49,10 +49,10 @@ pub(super) fn find_condition(lab: &mut Lab<'_>) -> Condition {
                 "fails in most runs, and no experiment has shown why",
             );
         }
-        [stream] => stream == Stream::Entropy,
+        [stream] => stream == RandomStream::Entropy,
         _ => {
-            losses(lab, Stream::Entropy, COMPARING_DRAWS, COMPARING_DRAWS) * 2
-                > losses(lab, Stream::Threads, COMPARING_DRAWS, COMPARING_DRAWS)
+            losses(lab, RandomStream::Entropy, COMPARING_DRAWS, COMPARING_DRAWS) * 2
+                > losses(lab, RandomStream::Threads, COMPARING_DRAWS, COMPARING_DRAWS)
         }
     };
     if is_random {

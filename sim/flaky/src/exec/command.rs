@@ -19,30 +19,16 @@ use sim_image::{
     },
     source::Sources,
 };
-use sim_linux::{
-    launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED},
-    supervision::Event,
-};
+use sim_linux::launch::{placeholders::literal, recipe::Recipe, target::UNSUPPORTED};
 
 use super::{
-    input::RecordedInput,
-    job::{CopiedProgram, Job, Observation},
-    outcome::{Ending, Error, Output},
-    program::Program,
+    job::{CopiedProgram, Job},
     project::Project,
-    schedule::{DEFAULT_MAX_DELAY, Schedule},
-    search::{Failure, Observer, Outcome, Search},
+    schedule::DEFAULT_MAX_DELAY,
 };
-use crate::pool::job_count;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// The real time after which shrinking starts no further run.
-pub(crate) const DEFAULT_SHRINK_TIME: Duration = Duration::from_secs(30);
 const MAX_TIMEOUT_DAYS: u64 = 365;
-/// The maximum size of the two outputs that an [`Output`] holds.
-const MAX_OUTPUT_MEBIBYTES: usize = 64;
-/// The number of seeds that one search takes from the caller's iterator, which may be endless.
-const SEEDS_PER_SEARCH: usize = 256;
 
 /// A command, with its environment, its input and its directory. Its texts have no placeholders.
 #[derive(Clone, Debug)]
@@ -54,14 +40,14 @@ pub struct Command {
     recipe: Recipe,
     /// The variables that may hold paths of the host. Those of the recipe take precedence.
     path_variables: BTreeMap<String, String>,
-    input: Arc<[u8]>,
+    pub(crate) input: Arc<[u8]>,
     directory: Option<PathBuf>,
     read_only: Vec<PathBuf>,
     /// Where it starts, if it is to run in place.
     in_place_start: Option<PathBuf>,
     timeout: Duration,
-    date: Option<Date>,
-    max_delay: Duration,
+    pub(crate) date: Option<Date>,
+    pub(crate) max_delay: Duration,
 }
 
 impl Command {
@@ -184,121 +170,6 @@ impl Command {
         self
     }
 
-    /// Runs it with one seed, until its first process ends. More than 64 MiB of output stop it.
-    ///
-    /// # Errors
-    ///
-    /// Fails if it cannot start. A command that fails or hangs has an [`Output`].
-    pub fn run(&self, seed: u64) -> Result<Output, Error> {
-        self.capture(
-            &self.prepare().map_err(Error)?,
-            &Schedule::of_seed(seed, self.given_date()?, self.max_delay),
-        )
-    }
-
-    /// Runs it with the seed, the date and the stalls of a file that `orrery-sim exec` has saved.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the file is invalid, if the command cannot start, or if it passes although one of the stalls has not struck.
-    pub fn run_with_stalls(&self, path: impl AsRef<Path>) -> Result<Output, Error> {
-        let schedule = Schedule::read(path.as_ref()).map_err(Error)?;
-        self.capture(&self.prepare().map_err(Error)?, &schedule)
-    }
-
-    /// Runs it with each seed in turn, and returns the first run that does not exit with 0.
-    ///
-    /// # Errors
-    ///
-    /// Fails if it cannot start, or if a limit of the simulation has ended a run or may have failed it.
-    pub fn find_failure(
-        &self,
-        seeds: impl IntoIterator<Item = u64>,
-    ) -> Result<Option<Output>, Error> {
-        let program = Program::of_job(self.prepare().map_err(Error)?);
-        let mut seeds = seeds.into_iter().peekable();
-        while seeds.peek().is_some() {
-            let batch = seeds.by_ref().take(SEEDS_PER_SEARCH).collect();
-            let mut capture = Capture::default();
-            let output = match self.search(&program, batch, &mut capture)? {
-                Outcome::Passed => continue,
-                Outcome::Failed(failure) => match failure.identity.limit {
-                    Some(limit) => {
-                        let seed = failure.run.output.seed;
-                        return Err(Error(format!("seed {seed} has no verdict: {limit}")));
-                    }
-                    None => failure.run.output,
-                },
-                // Only a run of its own can end with the limit on its output.
-                Outcome::Stopped { seed, .. } => return self.run(seed).map(Some),
-                Outcome::Interrupted(signal) => {
-                    return Err(Error(format!("interrupted by {signal}")));
-                }
-            };
-            return Ok(Some(Output { stdout: capture.stdout, stderr: capture.stderr, ..output }));
-        }
-        Ok(None)
-    }
-
-    /// Shrinks the stalls of a failing seed for up to 30 seconds, and describes those that are left, with their source lines.
-    ///
-    /// # Errors
-    ///
-    /// Fails if it cannot start, if the seed passes, or if its failure does not repeat.
-    pub fn explain(&self, seed: u64) -> Result<String, Error> {
-        let program = Program::of_job(self.prepare().map_err(Error)?);
-        let failure: Box<Failure> = match self.search(&program, vec![seed], &mut Discard)? {
-            Outcome::Failed(failure) => failure,
-            Outcome::Interrupted(signal) => return Err(Error(format!("interrupted by {signal}"))),
-            Outcome::Passed | Outcome::Stopped { .. } => {
-                return Err(Error(format!("seed {seed} passes, so there is nothing to explain")));
-            }
-        };
-
-        let input = RecordedInput::of(&self.input);
-        let race = failure.shrink(&input, job_count(None), DEFAULT_SHRINK_TIME, &mut |_| {});
-        let race =
-            race.ok_or_else(|| Error(format!("the failure of seed {seed} does not repeat")))?;
-        Ok([vec![race.summary()], race.lines].concat().join("\n"))
-    }
-
-    fn given_date(&self) -> Result<Date, Error> {
-        let given = self.date.map_or_else(Date::from_environment, |date| Ok(Some(date)));
-        Ok(given.map_err(|error| Error(error.to_string()))?.unwrap_or_else(Date::tomorrow))
-    }
-
-    /// Searches one seed at a time, because the caller's other tests need the other cores.
-    fn search(
-        &self,
-        program: &Program,
-        seeds: Vec<u64>,
-        observer: &mut dyn Observer,
-    ) -> Result<Outcome, Error> {
-        let search = Search {
-            date: self.given_date()?,
-            max_delay: self.max_delay,
-            time: None,
-            jobs: 1,
-            goes_on_after_failure: false,
-            observation: Observation::default(),
-            input: RecordedInput::of(&self.input),
-        };
-        let record = search.run(std::slice::from_ref(program), seeds.into_iter(), observer);
-        Ok(record.map_err(Error)?.outcome)
-    }
-
-    fn capture(&self, job: &Job, schedule: &Schedule) -> Result<Output, Error> {
-        let mut capture = Capture::default();
-        let input = RecordedInput::of(&self.input).open();
-        let run = job
-            .run(schedule, &Observation::default(), input, &mut |event| capture.event(event))
-            .map_err(Error)?;
-        if run.output.ending.is_success() {
-            schedule.check_struck(&run.stalls).map_err(Error)?;
-        }
-        Ok(Output { stdout: capture.stdout, stderr: capture.stderr, ..run.output })
-    }
-
     /// Checks the options, finds the program, and reads the directory.
     pub(crate) fn prepare(&self) -> Result<Job, String> {
         if let Some(reason) = UNSUPPORTED {
@@ -416,42 +287,6 @@ impl Command {
             job.recipe.executable = Some(format!("{ROOT}/{name}"));
             job.copied_program = Some(CopiedProgram { name, original });
         }
-    }
-}
-
-/// Keeps the outputs of the latest run.
-#[derive(Default)]
-struct Capture {
-    stdout: Vec<u8>,
-    stderr: Vec<u8>,
-}
-
-impl Observer for Capture {
-    fn begin_run(&mut self, _: u64) {
-        *self = Self::default();
-    }
-
-    fn event(&mut self, event: Event) -> Result<(), Ending> {
-        match event {
-            Event::Stdout(bytes) => self.stdout.extend(bytes),
-            Event::Stderr(bytes) => self.stderr.extend(bytes),
-            _ => {}
-        }
-        if self.stdout.len() + self.stderr.len() > MAX_OUTPUT_MEBIBYTES << 20 {
-            let what = format!("has written more than {MAX_OUTPUT_MEBIBYTES} MiB of output");
-            return Err(Ending::Exceeded(what));
-        }
-        Ok(())
-    }
-}
-
-struct Discard;
-
-impl Observer for Discard {
-    fn begin_run(&mut self, _: u64) {}
-
-    fn event(&mut self, _: Event) -> Result<(), Ending> {
-        Ok(())
     }
 }
 

@@ -31,7 +31,8 @@ use sim_linux::{
 use super::{
     attempts::Attempts,
     debugging::RecordedRun,
-    outcome::{Ending, Output},
+    notes::describe,
+    outcome::Ending,
     project::Project,
     runner::interface::Variable,
     schedule::{MAX_STALLS, Schedule},
@@ -83,16 +84,42 @@ impl Observation {
     }
 }
 
-/// One run of a command.
-pub(crate) struct Run {
-    pub(crate) output: Output,
+/// What the machine has observed in one run of a command, beside its events.
+pub(crate) struct Facts {
+    pub(crate) ending: Ending,
+    pub(crate) not_checked: Vec<String>,
+    /// Its work in system calls.
+    pub(crate) cost: u64,
+    /// The hash of its system calls and its output.
+    pub(crate) hash: u64,
     pub(crate) stalls: Vec<Stall>,
     /// Whether a process has reported its source lines.
     pub(crate) has_traced_lines: bool,
-    pub(crate) notes: VecDeque<OrderNote>,
-    /// The lines that describe its threads.
-    pub(crate) threads: Vec<String>,
+    /// If it was observed so, the lines that describe its stalls, and its threads in the end.
+    pub(crate) stall_lines: Vec<String>,
+    pub(crate) thread_lines: Vec<String>,
     pub(crate) recorded: Option<RecordedRun>,
+}
+
+impl Facts {
+    /// Returns those of a run that has done nothing but end.
+    pub(crate) fn of_ending(ending: Ending) -> Self {
+        Self {
+            ending,
+            not_checked: Vec::new(),
+            cost: 0,
+            hash: 0,
+            stalls: Vec::new(),
+            has_traced_lines: false,
+            stall_lines: Vec::new(),
+            thread_lines: Vec::new(),
+            recorded: None,
+        }
+    }
+
+    pub(crate) fn details(&self) -> Vec<String> {
+        [&self.stall_lines[..], &self.thread_lines].concat()
+    }
 }
 
 /// The start of a command that differs from its job's.
@@ -148,7 +175,7 @@ impl Job {
         observation: &Observation,
         input: Input,
         sink: Sink<'_>,
-    ) -> Result<Run, String> {
+    ) -> Result<Facts, String> {
         let mut shown_steps = 0;
         self.execute(schedule, observation, &Variation::default(), input, |mut execution| {
             execution.supervisor.stall_threads(&schedule.stalling, observation.traces);
@@ -368,10 +395,9 @@ impl Execution<'_> {
     }
 
     /// Ends its processes. The sink gets the core files of those that still run.
-    pub(crate) fn finish(mut self, ending: Ending, sink: Sink<'_>) -> Run {
-        let Schedule { seed, date, .. } = *self.schedule;
+    pub(crate) fn finish(mut self, ending: Ending, sink: Sink<'_>) -> Facts {
         let is_stopped = !matches!(ending, Ending::Exited(_) | Ending::Signaled(_));
-        if is_stopped && let Some(prefix) = self.observation.core_prefix(seed) {
+        if is_stopped && let Some(prefix) = self.observation.core_prefix(self.schedule.seed) {
             for core in self.supervisor.write_cores(&prefix) {
                 // The command already has its ending.
                 let _ = sink(Event::Core(core));
@@ -383,6 +409,9 @@ impl Execution<'_> {
             Vec::new()
         };
 
+        let heading = (!threads.is_empty()).then(|| "In the end:".into());
+        let thread_lines = heading.iter().chain(&threads).map(|line| format!("  {line}")).collect();
+
         let mut not_checked = self.not_checked;
         for path in &self.job.copy.omitted {
             not_checked
@@ -390,22 +419,15 @@ impl Execution<'_> {
         }
         not_checked.truncate(MAX_GAPS);
 
-        let output = Output {
-            seed,
-            date,
+        Facts {
             ending,
-            stdout: Vec::new(),
-            stderr: Vec::new(),
             not_checked,
+            cost: self.cost,
             hash: self.hash,
-        };
-        let has_traced_lines = self.supervisor.has_traced_lines();
-        Run {
-            output,
             stalls: self.stalls,
-            has_traced_lines,
-            notes: self.notes,
-            threads,
+            has_traced_lines: self.supervisor.has_traced_lines(),
+            stall_lines: describe(self.notes),
+            thread_lines,
             recorded: self.recorded,
         }
     }
@@ -434,7 +456,7 @@ mod tests {
             Ok(())
         };
         let schedule = Schedule::listed(0, None, Vec::new());
-        let input = RecordedInput::of(&[]).open();
+        let input = RecordedInput::of(&[]).open(&Arc::default());
         job.run(&schedule, &Observation::default(), input, &mut sink).unwrap();
 
         let [refused, unrouted] = &refusals[..] else { panic!("{refusals:?}") };

@@ -47,23 +47,26 @@ impl Ending {
             Self::Exceeded(_) => Conclusion::NoVerdict.exit_code(),
         }
     }
+
+    /// Returns the words that follow the command in a sentence.
+    pub(crate) fn predicate(&self) -> String {
+        match self {
+            Self::Exited(code) => format!("has exited with code {code}"),
+            Self::Signaled(number) => format!("was ended by signal {number}"),
+            Self::Deadlocked => {
+                "waits forever: all its threads are blocked, and none has a timeout".into()
+            }
+            Self::TimedOut(limit) => format!(
+                "has not ended within {limit:?} of simulated time, and may wait forever; if it needs longer, raise --timeout (`timeout` in Rust)"
+            ),
+            Self::Spinning(what) | Self::Exceeded(what) => what.clone(),
+        }
+    }
 }
 
 impl fmt::Display for Ending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the command ")?;
-        match self {
-            Self::Exited(code) => write!(f, "has exited with code {code}"),
-            Self::Signaled(number) => write!(f, "was ended by signal {number}"),
-            Self::Deadlocked => {
-                f.write_str("waits forever: all its threads are blocked, and none has a timeout")
-            }
-            Self::TimedOut(limit) => write!(
-                f,
-                "has not ended within {limit:?} of simulated time, and may wait forever; if it needs longer, raise --timeout (`timeout` in Rust)"
-            ),
-            Self::Spinning(what) | Self::Exceeded(what) => f.write_str(what),
-        }
+        write!(f, "the command {}", self.predicate())
     }
 }
 

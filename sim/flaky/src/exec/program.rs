@@ -20,7 +20,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(super) fn of_job(job: Job) -> Self {
+    pub(crate) fn of_job(job: Job) -> Self {
         Self {
             name: None,
             label: None,

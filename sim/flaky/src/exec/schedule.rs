@@ -6,7 +6,7 @@ use harness::{
     Date,
     low_level::text::{count, one_line},
 };
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use sim_image::text::{date::TomlDate, file, file_name};
 use sim_linux::supervision::{
     CORES,
@@ -41,7 +41,7 @@ pub struct Schedule {
 /// The content of a file of stalls.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Saved {
+struct StallsFile {
     seed: u64,
     date: Option<TomlDate>,
     #[serde(default)]
@@ -108,10 +108,7 @@ impl Schedule {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        let saved: Saved = toml::from_str(text).map_err(|error| {
-            let line = file::line_at(text, error.span().map_or(0, |span| span.start));
-            format!("line {line}: {}", one_line(error.message()))
-        })?;
+        let saved: StallsFile = parse_toml(text)?;
 
         if saved.stalls.len() > MAX_STALLS {
             return Err(format!("it may list at most {MAX_STALLS} stalls"));
@@ -128,4 +125,12 @@ impl Schedule {
         let traces = if self.traces_lines { "lines = true\n" } else { "" };
         format!("seed = {}\n{date}{traces}stalls = [\n{lines}]\n", self.seed)
     }
+}
+
+/// Parses the text of a saved failure. An error names its line.
+pub(crate) fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    toml::from_str(text).map_err(|error| {
+        let line = file::line_at(text, error.span().map_or(0, |span| span.start));
+        format!("line {line}: {}", one_line(error.message()))
+    })
 }

@@ -3,6 +3,9 @@
 use super::record::{Failure, Outcome};
 use crate::exec::Ending;
 
+/// A failed assertion of C ends its program with this, after its message.
+const ABORT: Ending = Ending::Signaled(6);
+
 /// The facts that decide who is blamed.
 pub(super) struct Circumstances<'a> {
     pub(super) ending: &'a Ending,
@@ -52,8 +55,9 @@ impl Circumstances<'_> {
             return Blame::Program(Outcome::Passed);
         }
 
-        // A command that counts as one test usually gives its reason last.
-        let last_line = output.lines().next_back().filter(|_| has_exited && !self.has_single_tests);
+        // A command that counts as one test usually gives its reason last. One that crashes or hangs has not chosen that line.
+        let has_reason = (has_exited || *ending == ABORT) && !self.has_single_tests;
+        let last_line = output.lines().next_back().filter(|_| has_reason);
         let reason = last_line.map(|line| format!("{line}\n")).unwrap_or_default();
         let what =
             if let Ending::TimedOut(_) = ending { describe(ending) } else { ending.to_string() };
@@ -67,6 +71,6 @@ fn describe(ending: &Ending) -> String {
         Ending::TimedOut(limit) => format!(
             "it has not ended within {limit:?} of simulated time; if it needs longer, raise --timeout"
         ),
-        _ => ending.to_string().replacen("the command", "its program", 1),
+        _ => format!("its program {}", ending.predicate()),
     }
 }

@@ -1,14 +1,10 @@
 //! Turns the outputs and the report of a runner into the events of its tests.
 
-use std::{collections::VecDeque, io};
+use std::io;
 
-use console::strip_ansi_codes;
 use sim_linux::launch::target::Supervisor;
 
-use super::{
-    lines::{Lines, keep_last},
-    record::MAX_MESSAGE_BYTES,
-};
+use super::lines::{Lines, OutputStreams};
 use crate::exec::{
     Ending,
     runner::{
@@ -19,15 +15,14 @@ use crate::exec::{
 
 pub(super) struct Decoder {
     instrumentation: Option<Instrumentation>,
-    /// The incomplete lines of the standard output, the standard error and the events.
-    lines: [Lines; 3],
-    /// The end of both outputs since it was last cleared.
-    output: VecDeque<u8>,
+    pub(super) outputs: OutputStreams,
+    /// The events that a plug-in writes.
+    plug_in: Lines,
 }
 
 impl Decoder {
     pub(super) fn new(instrumentation: Option<Instrumentation>) -> Self {
-        Self { instrumentation, lines: Default::default(), output: VecDeque::new() }
+        Self { instrumentation, outputs: OutputStreams::default(), plug_in: Lines::default() }
     }
 
     /// Returns the files that the runner needs on its machine.
@@ -44,16 +39,16 @@ impl Decoder {
         let invalid = |error| TestEvent::Error {
             message: format!("the runner's plug-in has written an invalid event: {error}"),
         };
-        let lines = self.lines[2].extend(bytes);
+        let lines = self.plug_in.extend(bytes);
         lines.iter().map(|line| serde_json::from_str(line).unwrap_or_else(invalid)).collect()
     }
 
     pub(super) fn read_output(&mut self, stream: Stream, bytes: &[u8]) -> Vec<TestEvent> {
-        keep_last(&mut self.output, bytes, MAX_MESSAGE_BYTES);
+        let lines = self.outputs.read(stream, bytes);
 
         let mut events = Vec::new();
         if let Some(changes) = &mut self.instrumentation {
-            for line in self.lines[stream as usize].extend(bytes) {
+            for line in lines {
                 changes.reader.read_line(stream, &line, &mut events);
             }
         }
@@ -69,7 +64,7 @@ impl Decoder {
         let mut events = Vec::new();
         let Some(changes) = &mut self.instrumentation else { return events };
         for stream in [Stream::Stdout, Stream::Stderr] {
-            if let Some(line) = self.lines[stream as usize].take_rest() {
+            if let Some(line) = self.outputs.take_rest(stream) {
                 changes.reader.read_line(stream, &line, &mut events);
             }
         }
@@ -86,13 +81,5 @@ impl Decoder {
         };
         changes.reader.finish(ending, &files, &mut events);
         events
-    }
-
-    pub(super) fn clear_output(&mut self) {
-        self.output.clear();
-    }
-
-    pub(super) fn output(&mut self) -> String {
-        strip_ansi_codes(String::from_utf8_lossy(self.output.make_contiguous()).trim()).into_owned()
     }
 }

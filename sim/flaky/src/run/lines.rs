@@ -1,9 +1,42 @@
-//! The lines of an output of any size, in bounded memory.
+//! The lines of outputs of any size, in bounded memory.
 
 use std::collections::VecDeque;
 
+use console::strip_ansi_codes;
+
+use super::record::MAX_MESSAGE_BYTES;
+use crate::exec::runner::report::Stream;
+
 /// A longer line keeps half of this from each of its ends. The name of a test comes first, and its assertion last.
 const MAX_LINE_BYTES: usize = 64 << 10;
+
+/// The standard output and the standard error of a run.
+#[derive(Default)]
+pub(super) struct OutputStreams {
+    lines: [Lines; 2],
+    /// The end of both since it was last cleared.
+    end: VecDeque<u8>,
+}
+
+impl OutputStreams {
+    /// Adds bytes to one of them, and returns the lines that they complete.
+    pub(super) fn read(&mut self, stream: Stream, bytes: &[u8]) -> Vec<String> {
+        keep_last(&mut self.end, bytes, MAX_MESSAGE_BYTES);
+        self.lines[stream as usize].extend(bytes)
+    }
+
+    pub(super) fn take_rest(&mut self, stream: Stream) -> Option<String> {
+        self.lines[stream as usize].take_rest()
+    }
+
+    pub(super) fn clear_end(&mut self) {
+        self.end.clear();
+    }
+
+    pub(super) fn end(&mut self) -> String {
+        strip_ansi_codes(String::from_utf8_lossy(self.end.make_contiguous()).trim()).into_owned()
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Lines {
@@ -29,7 +62,7 @@ impl Lines {
     }
 
     /// Removes the line that is incomplete, if there is one.
-    pub(super) fn take_rest(&mut self) -> Option<String> {
+    fn take_rest(&mut self) -> Option<String> {
         let mut line = std::mem::take(&mut self.head);
         line.extend(self.tail.drain(..));
         (!line.is_empty())
@@ -38,7 +71,7 @@ impl Lines {
 }
 
 /// Appends bytes to a buffer, which then keeps only its last `limit`.
-pub(super) fn keep_last(buffer: &mut VecDeque<u8>, bytes: &[u8], limit: usize) {
+fn keep_last(buffer: &mut VecDeque<u8>, bytes: &[u8], limit: usize) {
     buffer.extend(&bytes[bytes.len().saturating_sub(limit)..]);
     buffer.drain(..buffer.len().saturating_sub(limit));
 }

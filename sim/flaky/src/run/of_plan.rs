@@ -1,7 +1,6 @@
 //! One run of a plan. It follows the runner's events, and disturbs each test as that begins.
 
 use std::{
-    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     time::Duration,
 };
@@ -10,9 +9,9 @@ use sim_linux::supervision::{Event, watch::Usage};
 
 use super::{
     activity::Activity,
-    blame::{Blame, Circumstances},
     decoder::Decoder,
-    record::{Failure, MAX_MESSAGE_BYTES, Outcome, Record, TestRun, WHOLE, cut},
+    record::{Failure, Outcome, Record, TestRun},
+    recorder::Recorder,
     set_up::SetUp,
     subject::Subject,
 };
@@ -20,7 +19,6 @@ use crate::{
     exec::{
         Ending,
         job::{Execution, scheduler_seed_of},
-        race::describe,
         runner::{
             interface::Tests,
             report::{Stream, TestEvent},
@@ -29,20 +27,12 @@ use crate::{
     options::Meter,
     plan::{Plan, derive},
     report::Period,
+    test_id::TestId,
 };
-
-/// The limits of one run: its tests, the bytes of a name, its errors, and the refused calls that one test lists.
-const MAX_TESTS: usize = 200_000;
-const MAX_NAME_BYTES: usize = 4 << 10;
-const MAX_ERRORS: usize = 20;
-const MAX_REFUSALS: usize = 4;
-/// After the first few failures of a run, a message keeps only its start.
-const MAX_FULL_MESSAGES: usize = 1_000;
-const MAX_SHORT_MESSAGE_BYTES: usize = 200;
 
 /// A test that has begun and not ended, or the set-up that follows one, with the totals of the machine at its begin.
 struct Running {
-    index: usize,
+    test: TestId,
     usage: Usage,
     cost: u64,
 }
@@ -51,36 +41,22 @@ pub(super) struct Run<'a> {
     subject: &'a Subject,
     meter: &'a Meter,
     /// The test whose threads are described.
-    explained: Option<&'a str>,
+    explained: Option<&'a TestId>,
     skips_teardown: bool,
-    is_branch: bool,
+
     plan: &'a Plan,
     execution: Execution<'a>,
     decoder: Decoder,
+    recorder: Recorder,
 
-    tests: Vec<TestRun>,
-    indexes: BTreeMap<String, usize>,
     running: Vec<Running>,
     /// The time in which no test runs, if this is one.
     set_up: Option<Running>,
     begins: u64,
     /// The number of threads that have lived at the first begin.
     first_live_threads: usize,
-    failures: usize,
-    /// The first limit of ours that has made a call fail.
-    limit: Option<String>,
     /// The uptime of the latest event.
     last_event: Duration,
-    listed: Vec<String>,
-    declared_order: Vec<(String, String)>,
-    errors: Vec<String>,
-    timeline: Vec<Period>,
-}
-
-fn note_refusal(refusals: &mut Vec<String>, refusal: &String) {
-    if refusals.len() < MAX_REFUSALS && !refusals.contains(refusal) {
-        refusals.push(refusal.clone());
-    }
 }
 
 impl<'a> Run<'a> {
@@ -89,7 +65,7 @@ impl<'a> Run<'a> {
         plan: &'a Plan,
         execution: Execution<'a>,
         meter: &'a Meter,
-        explained: Option<&'a str>,
+        explained: Option<&'a TestId>,
         skips_teardown: bool,
     ) -> Self {
         Self {
@@ -97,34 +73,28 @@ impl<'a> Run<'a> {
             meter,
             explained,
             skips_teardown,
-            is_branch: false,
+
             plan,
             execution,
             decoder: Decoder::new(subject.instrument(&plan.selection)),
-            tests: vec![TestRun { name: WHOLE.into(), ..TestRun::default() }],
-            indexes: [(WHOLE.into(), 0)].into(),
+            recorder: Recorder::new(),
             running: Vec::new(),
             set_up: None,
             begins: 0,
             first_live_threads: 0,
-            failures: 0,
-            limit: None,
+
             last_event: Duration::ZERO,
-            listed: Vec::new(),
-            declared_order: Vec::new(),
-            errors: Vec::new(),
-            timeline: Vec::new(),
         }
     }
 
     pub(super) fn run_to_end(mut self, is_cancelled: &dyn Fn() -> bool) -> Result<Record, String> {
         let installed = self.execution.supervisor.begin_watch(self.decoder.files());
         installed.map_err(|error| format!("cannot install the runner's plug-in: {error}"))?;
-        self.tests[0].wall_start = self.execution.epoch;
+        self.recorder.record.whole.wall_start = self.execution.epoch;
         if self.subject.abilities.reports_begin {
-            self.begin_set_up(0);
+            self.begin_set_up(TestId::Whole);
         } else {
-            self.begin(0);
+            self.begin(TestId::Whole);
         }
 
         let ending = self.follow(is_cancelled)?;
@@ -135,26 +105,9 @@ impl<'a> Run<'a> {
             self.meter.update(|progress| progress.results += 1);
         }
 
-        let output = self.decoder.output();
-        let cost = self.execution.cost;
-        let mut run = self.execution.finish(ending, &mut |_| Ok(()));
-        Ok(Record {
-            tests: self.tests,
-            listed: self.listed,
-            declared_order: self.declared_order,
-            errors: self.errors,
-            ending: run.output.ending.clone(),
-            output,
-            not_checked: std::mem::take(&mut run.output.not_checked),
-            stalls: std::mem::take(&mut run.stalls),
-            cost,
-            hash: run.output.hash,
-            is_branch: self.is_branch,
-            is_cancelled,
-            recorded: run.recorded.take(),
-            details: describe(run),
-            timeline: self.timeline,
-        })
+        let output = self.decoder.outputs.end();
+        let facts = self.execution.finish(ending, &mut |_| Ok(()));
+        Ok(Record { output, facts, is_cancelled, ..self.recorder.record })
     }
 
     /// Reads the events of the run, and returns its ending, unless it is cancelled.
@@ -198,52 +151,25 @@ impl<'a> Run<'a> {
     /// add to a failure, or have a check for leaks.
     fn has_only_teardown_left(&self) -> bool {
         let Tests::Only(selected) = &self.plan.selection.tests else { return false };
-        let has_result = |name: &String| {
-            self.indexes.get(name).is_some_and(|index| self.tests[*index].outcome.is_some())
-        };
         self.running.is_empty()
-            && self.failures == 0
-            && self.errors.is_empty()
+            && !self.recorder.has_failure()
             && self.execution.supervisor.usage().live_threads <= self.first_live_threads
             && self.decoder.has_results_at_once()
-            && selected.iter().rev().all(has_result)
+            && selected.iter().rev().all(|name| self.recorder.has_result(name))
     }
 
     fn read(&mut self, event: Event) {
-        match event {
-            Event::Stdout(bytes) => self.read_output(Stream::Stdout, &bytes),
-            Event::Stderr(bytes) => self.read_output(Stream::Stderr, &bytes),
-            Event::Report(bytes) => {
-                let events = self.decoder.read_plug_in(&bytes);
-                self.apply_all(events);
-            }
-            Event::Gap(gap) => {
-                for running in &self.running {
-                    note_refusal(&mut self.tests[running.index].refused, &gap);
-                }
-            }
-            Event::Refusal(refusal) => {
-                for running in self.running.iter().filter(|running| running.index > 0) {
-                    let test = &mut self.tests[running.index];
-                    note_refusal(&mut test.missing_servers, &refusal);
-                }
-                if self.running.iter().all(|running| running.index == 0) {
-                    note_refusal(&mut self.tests[0].missing_servers, &refusal);
-                }
-            }
-            Event::Retraction(text) => {
-                for index in self.running.iter().map(|running| running.index).chain([0]) {
-                    self.tests[index].missing_servers.retain(|refusal| *refusal != text);
-                }
-            }
-            Event::Limit(limit) => _ = self.limit.get_or_insert(limit),
-            Event::Call(_) | Event::Core(_) => {}
-        }
+        let events = match event {
+            Event::Stdout(bytes) => self.decoder.read_output(Stream::Stdout, &bytes),
+            Event::Stderr(bytes) => self.decoder.read_output(Stream::Stderr, &bytes),
+            Event::Report(bytes) => self.decoder.read_plug_in(&bytes),
+            _ => return self.recorder.note_event(&event, &self.running_tests()),
+        };
+        self.apply_all(events);
     }
 
-    fn read_output(&mut self, stream: Stream, bytes: &[u8]) {
-        let events = self.decoder.read_output(stream, bytes);
-        self.apply_all(events);
+    fn running_tests(&self) -> Vec<TestId> {
+        self.running.iter().map(|running| running.test.clone()).collect()
     }
 
     fn apply_all(&mut self, events: Vec<TestEvent>) {
@@ -254,21 +180,18 @@ impl<'a> Run<'a> {
 
     fn apply(&mut self, event: TestEvent) {
         let is_fatal = matches!(event, TestEvent::Crashed { .. });
-        let (test, outcome) = match event {
-            TestEvent::Listed { test } => {
-                self.listed
-                    .extend((self.listed.len() < MAX_TESTS).then(|| cut(&test, MAX_NAME_BYTES)));
-                return;
-            }
+        let recorder = &mut self.recorder;
+        let (name, outcome) = match event {
+            TestEvent::Listed { test } => return recorder.note_listed(&test),
             TestEvent::Follows { test, predecessor } => {
-                let pair = (cut(&test, MAX_NAME_BYTES), cut(&predecessor, MAX_NAME_BYTES));
-                self.declared_order.extend((self.declared_order.len() < MAX_TESTS).then_some(pair));
-                return;
+                return recorder.note_order(&test, &predecessor);
             }
-            TestEvent::Error { message } => return self.note_error(&message),
+            TestEvent::Error { message } => {
+                return recorder.note_error(Failure::new(&message, None, false));
+            }
             TestEvent::Begin { test } => {
-                if let Some(index) = self.index_of(test) {
-                    self.begin(index);
+                if let Some(test) = self.test_of_event(&test) {
+                    self.begin(test);
                 }
                 return;
             }
@@ -277,98 +200,50 @@ impl<'a> Run<'a> {
             TestEvent::Skipped { test } => (test, Some(Outcome::Skipped)),
             TestEvent::Failed { test, message, place }
             | TestEvent::Crashed { test, message, place } => {
-                self.failures += 1;
-                let limit = if self.failures > MAX_FULL_MESSAGES {
-                    MAX_SHORT_MESSAGE_BYTES
-                } else {
-                    MAX_MESSAGE_BYTES
-                };
-                let place = place.map(|place| cut(&place, MAX_SHORT_MESSAGE_BYTES));
-                let mut failure = Failure::new(&message, place, is_fatal);
-                failure.message = cut(&failure.message, limit);
-                (test, Some(self.excused(Outcome::Failed(failure))))
+                (test, Some(recorder.failed(&message, place.as_deref(), is_fatal)))
             }
         };
 
-        let Some(index) = self.index_of(test) else { return };
-        self.end(index);
-
-        // A test may have several results, as for its body and for its clean-up. The first failure stands.
-        let test = &mut self.tests[index];
-        if outcome.is_some() && !test.has_problem() {
-            test.outcome = outcome;
+        let Some(test) = self.test_of_event(&name) else { return };
+        self.end(&test);
+        if outcome.is_some_and(|outcome| self.recorder.note_outcome(&test, outcome)) {
             self.meter.update(|progress| progress.results += 1);
         }
     }
 
-    /// Blames a failure on the limit that has preceded it, if one has.
-    fn excused(&self, outcome: Outcome) -> Outcome {
-        match (outcome, &self.limit) {
-            (Outcome::Failed(failure), Some(limit)) => {
-                let message = format!("{limit}\n{}", failure.message);
-                Outcome::Limited(Failure::new(&message, None, failure.is_fatal))
-            }
-            (outcome, _) => outcome,
-        }
-    }
-
-    fn note_error(&mut self, message: &str) {
-        match self.excused(Outcome::Failed(Failure::new(message, None, false))) {
-            Outcome::Failed(Failure { message, .. }) => {
-                if self.errors.len() < MAX_ERRORS && !self.errors.contains(&message) {
-                    self.errors.push(message);
-                }
-            }
-            limited => self.tests[0].outcome = Some(limited),
-        }
-    }
-
-    /// Returns the position of a test, which may be new, unless there are too many.
-    fn index_of(&mut self, name: String) -> Option<usize> {
-        let name = cut(&name, MAX_NAME_BYTES);
+    /// Notes the time of an event, and returns its test, unless there are too many.
+    fn test_of_event(&mut self, name: &str) -> Option<TestId> {
         let uptime = self.execution.supervisor.usage().uptime;
         self.last_event = uptime;
-        if let Some(index) = self.indexes.get(&name) {
-            return Some(*index);
-        }
-        if self.tests.len() > MAX_TESTS {
-            let limit = format!("a program may have at most {MAX_TESTS} tests; name fewer");
-            self.tests[0].outcome = Some(Outcome::Limited(Failure::new(&limit, None, false)));
-            return None;
-        }
 
-        self.indexes.insert(name.clone(), self.tests.len());
         let wall_start = self.execution.epoch + uptime;
-        self.tests.push(TestRun {
-            name,
-            uptimes: uptime..uptime,
-            wall_start,
-            ..TestRun::default()
-        });
-        Some(self.tests.len() - 1)
+        let first = TestRun { uptimes: uptime..uptime, wall_start, ..TestRun::default() };
+        self.recorder.add_test(name, first)
     }
 
     /// Makes the seeds and the stalls of the plan take over from those of its family.
     fn begin_stalls(&mut self) {
         let supervisor = &mut self.execution.supervisor;
-        self.is_branch = supervisor.branch(scheduler_seed_of(self.plan.threads.into()));
+        self.recorder.record.is_branch =
+            supervisor.branch(scheduler_seed_of(self.plan.threads.into()));
         supervisor.stall_threads(&self.plan.stalling(), self.explained.is_some());
     }
 
-    /// Begins the time without a test that follows the one at an index, or that precedes the first.
-    fn begin_set_up(&mut self, index: usize) {
+    /// Begins the time without a test that follows one. That of the whole program precedes the first.
+    fn begin_set_up(&mut self, test: TestId) {
         if self.plan.disturbs_set_up {
-            if index == 0 {
+            if test == TestId::Whole {
                 self.begin_stalls();
             }
+            let stream = format!("set-up {}", self.recorder.tests_up_to(&test));
             let supervisor = &mut self.execution.supervisor;
-            supervisor.begin_test(derive(self.plan.entropy.into(), &format!("set-up {index}")));
-            supervisor.delay_threads(self.plan.delay_of(&self.tests[index].name));
+            supervisor.begin_test(derive(self.plan.entropy.into(), &stream));
+            supervisor.delay_threads(self.plan.delay_of(&test));
         }
 
         let usage = self.execution.supervisor.usage();
-        self.tests[index].set_up_after = SetUp::default();
-        self.set_up = Some(Running { index, usage, cost: self.execution.cost });
+        self.recorder.test_mut(&test).set_up_after = SetUp::default();
+        self.set_up = Some(Running { test, usage, cost: self.execution.cost });
     }
 
     /// Follows the set-up, if no test runs. `calls` is the total of the machine before its latest step.
@@ -376,14 +251,13 @@ impl<'a> Run<'a> {
         let Some(set_up) = &self.set_up else { return };
         let usage = self.execution.supervisor.usage();
         let activity = Activity::between(set_up.usage, usage, self.execution.cost - set_up.cost);
-        self.tests[set_up.index]
-            .set_up_after
-            .follow(calls.saturating_sub(set_up.usage.calls), activity);
+        let earlier_calls = calls.saturating_sub(set_up.usage.calls);
+        self.recorder.test_mut(&set_up.test).set_up_after.follow(earlier_calls, activity);
     }
 
     /// Applies the plan's disturbances of a test. One that has paused begins again.
-    fn begin(&mut self, index: usize) {
-        self.running.retain(|running| running.index != index);
+    fn begin(&mut self, id: TestId) {
+        self.running.retain(|running| running.test != id);
 
         // In most plans the start of the runner gets no stall, so that all of them can pay, and so that a family shares it.
         let has_disturbed_set_up =
@@ -399,30 +273,30 @@ impl<'a> Run<'a> {
 
         let supervisor = &mut self.execution.supervisor;
         let usage = supervisor.usage();
-        let test = &mut self.tests[index];
+        let test = self.recorder.test_mut(&id);
 
         // A test that runs twice must not get the same random numbers twice.
         let repetition = if test.outcome.is_some() { self.begins << 32 } else { 0 };
-        supervisor.begin_test(derive(u64::from(self.plan.entropy) + repetition, &test.name));
-        supervisor.delay_threads(self.plan.delay_of(&test.name).filter(|_| !has_disturbed_set_up));
-        if let Some(step) = self.plan.clock.steps.get(&test.name) {
+        supervisor.begin_test(derive(u64::from(self.plan.entropy) + repetition, id.text()));
+        supervisor.delay_threads(self.plan.delay_of(&id).filter(|_| !has_disturbed_set_up));
+        if let Some(step) = self.plan.clock.steps.get(&id) {
             self.execution.epoch = step.0.saturating_sub(usage.uptime);
         }
 
         supervisor.take_wall_reads();
-        if self.explained == Some(&test.name) {
+        if self.explained == Some(&id) {
             supervisor.take_spans();
         }
-        self.decoder.clear_output();
+        self.decoder.outputs.clear_end();
 
         test.uptimes = usage.uptime..usage.uptime;
         test.wall_start = self.execution.epoch + usage.uptime;
-        self.running.push(Running { index, usage, cost: self.execution.cost });
+        self.running.push(Running { test: id, usage, cost: self.execution.cost });
     }
 
     /// Notes the activity of a test, unless it has ended before.
-    fn end(&mut self, index: usize) {
-        let Some(position) = self.running.iter().position(|running| running.index == index) else {
+    fn end(&mut self, id: &TestId) {
+        let Some(position) = self.running.iter().position(|running| running.test == *id) else {
             return;
         };
         let running = self.running.remove(position);
@@ -433,13 +307,13 @@ impl<'a> Run<'a> {
             supervisor.end_tests();
         }
 
-        let test = &mut self.tests[index];
+        let test = self.recorder.test_mut(id);
         test.uptimes.end = after.uptime;
         test.activity = Activity::between(before, after, self.execution.cost - running.cost);
         let reads = supervisor.take_wall_reads().into_iter();
         test.wall_reads = reads.filter_map(|uptime| uptime.checked_sub(before.uptime)).collect();
 
-        if self.explained == Some(&test.name) || index == 0 {
+        if self.explained == Some(id) || *id == TestId::Whole {
             let since_begin = |uptime: Duration| {
                 uptime.min(after.uptime).saturating_sub(before.uptime).as_nanos() as u64
             };
@@ -449,39 +323,21 @@ impl<'a> Run<'a> {
                 end_ns: since_begin(span.end),
                 is_stall: span.is_stall,
             });
-            self.timeline = periods.collect();
+            self.recorder.record.timeline = periods.collect();
         }
-        if self.running.is_empty() && index > 0 {
-            self.begin_set_up(index);
+        if self.running.is_empty() && *id != TestId::Whole {
+            self.begin_set_up(running.test);
         }
     }
 
-    /// Gives the ending of the run to the test that was running, or else to the whole program.
+    /// Ends the tests that still run, which may get the blame for the ending.
     fn blame(&mut self, ending: &Ending) {
-        let mut running: Vec<_> = self.running.iter().map(|running| running.index).collect();
-        for index in &running {
-            self.end(*index);
+        let running = self.running_tests();
+        for test in &running {
+            self.end(test);
         }
-        running.retain(|index| *index > 0);
 
-        let circumstances = Circumstances {
-            ending,
-            output: &self.decoder.output(),
-            running_tests: running.len(),
-            has_failed_test: self.tests.iter().any(TestRun::has_problem),
-            has_error: !self.errors.is_empty(),
-            has_single_tests: self.subject.has_single_tests,
-        };
-        match circumstances.blame() {
-            Blame::Tests(outcome) => {
-                for index in running {
-                    self.tests[index].outcome = Some(self.excused(outcome.clone()));
-                }
-            }
-            Blame::Program(outcome) if !self.tests[0].has_problem() => {
-                self.tests[0].outcome = Some(self.excused(outcome));
-            }
-            Blame::Program(_) | Blame::Explained => {}
-        }
+        let output = self.decoder.outputs.end();
+        self.recorder.note_ending(ending, &output, &running, self.subject.has_single_tests);
     }
 }

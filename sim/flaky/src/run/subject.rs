@@ -8,11 +8,13 @@ use std::{
 use harness::low_level::text::excerpt;
 use sim_image::text::shell_word;
 
-use super::record::WHOLE;
-use crate::exec::{
-    program::Program,
-    runner::interface::{Abilities, Instrumentation, Selection, Tests},
-    target::Target,
+use crate::{
+    exec::{
+        program::Program,
+        runner::interface::{Abilities, Instrumentation, Selection, Tests},
+        target::Target,
+    },
+    test_id::TestId,
 };
 
 /// The simulated time within which a test must end by default. A hang that polls costs real time in proportion.
@@ -50,7 +52,7 @@ impl Subject {
             .map(|label| format!("{label}::"))
             .unwrap_or_default();
         let whole_name = match label {
-            _ if has_single_tests => format!("{prefix}{WHOLE}"),
+            _ if has_single_tests => format!("{prefix}{}", TestId::Whole.text()),
             Some(label) => label,
             None => excerpt(command_text(target).as_bytes()),
         };
@@ -100,8 +102,13 @@ impl Subject {
     }
 
     /// Returns the name of one of its tests in a report.
-    pub(crate) fn full_name(&self, test: &str) -> String {
-        if test == WHOLE { self.whole_name.clone() } else { format!("{}{test}", self.prefix) }
+    pub(crate) fn full_name(&self, test: &TestId) -> String {
+        test.name().map_or_else(|| self.whole_name.clone(), |name| self.prefixed(name))
+    }
+
+    /// Marks the name of a single test, or an error, as that of this program.
+    pub(crate) fn prefixed(&self, text: &str) -> String {
+        format!("{}{text}", self.prefix)
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use harness::interrupt;
 
-use super::{of_plan::Run, record::Record, snapshot::Origin, subject::Subject};
+use super::{of_plan::Run, record::Record, snapshot::Snapshot, subject::Subject};
 use crate::{
     exec::{
         input::RecordedInput,
@@ -14,6 +14,7 @@ use crate::{
     },
     options::Meter,
     plan::Plan,
+    test_id::TestId,
 };
 
 /// The circumstances of a run that do not change it.
@@ -24,9 +25,9 @@ pub(crate) struct Watcher<'a> {
     /// The real time at which the run is abandoned.
     pub(crate) deadline: Option<Instant>,
     /// The test whose threads are described. That takes a trace, which is slow.
-    pub(crate) explained: Option<&'a str>,
+    pub(crate) explained: Option<&'a TestId>,
     /// Without this, the run has a cold start.
-    pub(crate) origin: Option<&'a Origin>,
+    pub(crate) snapshot: Option<&'a Snapshot>,
     /// Whether the run ends with its last test, if all have passed. It then has no result outside its tests.
     pub(crate) skips_teardown: bool,
     /// Whether the run is recorded for a debugger.
@@ -48,7 +49,7 @@ impl<'a> Watcher<'a> {
             meter,
             deadline: None,
             explained: None,
-            origin: None,
+            snapshot: None,
             skips_teardown: false,
             is_recorded: false,
         }
@@ -68,12 +69,14 @@ impl<'a> Watcher<'a> {
 
     /// Runs a plan, and keeps its results so far if it is cancelled.
     pub(crate) fn run_until_cancelled(&self, plan: &Plan) -> Result<Record, String> {
-        let origin = self.origin.filter(|_| !plan.disturbs_set_up);
-        match self.run_with(plan, origin.map(|origin| origin.caches_for(plan))) {
+        let snapshot = self.snapshot.filter(|_| !plan.disturbs_set_up);
+        match self.run_with(plan, snapshot.map(|snapshot| snapshot.caches_for(plan))) {
             // A signal has kept it from starting.
-            Err(_) if interrupt::received().is_some() => Ok(Record::cancelled()),
+            Err(_) if interrupt::received().is_some() => {
+                Ok(Record { is_cancelled: true, ..Record::empty() })
+            }
             // The error may be the cache's, as when the host has no room for a copy of the snapshot.
-            Err(_) if origin.is_some() => self.run_with(plan, None),
+            Err(_) if snapshot.is_some() => self.run_with(plan, None),
             result => result,
         }
     }
@@ -113,7 +116,7 @@ impl<'a> Watcher<'a> {
             ..Observation::default()
         };
 
-        let input = RecordedInput::of(&[]).open();
+        let input = RecordedInput::of(&[]).open(&observation.is_cancelled);
         subject.program.job.execute(&schedule, &observation, &variation, input, |execution| {
             Run::new(subject, plan, execution, self.meter, self.explained, self.skips_teardown)
                 .run_to_end(&|| self.is_cancelled())

@@ -22,8 +22,9 @@ use crate::{
     options::Options,
     plan::{Clock, Plan, Stalls, WallTime, derive},
     report::Cause,
-    run::record::{Outcome, WHOLE},
+    run::record::Outcome,
     survey::{ClockProfile, MAX_SHARED_COST, TestProfile},
+    test_id::TestId,
 };
 
 /// The number of groups into which the tests of one program are packed, at most. More would get too few runs each.
@@ -165,7 +166,7 @@ impl Source<'_> {
     fn lanes(&self) -> Vec<(Kind, Tests, u64)> {
         let options = self.options;
         let Member { subject, survey, .. } = self.member;
-        let is_wanted = |name: &str| self.member.is_wanted(name);
+        let is_wanted = |name: &str| self.member.is_wanted(&TestId::single(name));
         let abilities = subject.abilities;
         let has_run = |test: &&TestProfile| !matches!(test.outcome, None | Some(Outcome::Skipped));
         let ran = Vec::from_iter(survey.profiles.iter().filter(has_run));
@@ -342,8 +343,8 @@ impl Source<'_> {
         };
 
         let round = number / boundaries;
-        let step = |(test, reads): &(String, Vec<Duration>)| {
-            let gap = (round + derive(self.options.seed, test) % READ_STRIDE) * READ_STRIDE
+        let step = |(test, reads): &(TestId, Vec<Duration>)| {
+            let gap = (round + derive(self.options.seed, test.text()) % READ_STRIDE) * READ_STRIDE
                 % (reads.len() as u64 + 1);
             (test.clone(), WallTime(boundary - offset_in_gap(reads, gap as usize)))
         };
@@ -369,9 +370,9 @@ pub(super) fn all(sources: &[Source<'_>]) -> Vec<Lane> {
 }
 
 /// Returns the lanes whose runs have one test of one program.
-pub(super) fn with_test(sources: &[Source<'_>], program: usize, test: &str) -> Vec<Lane> {
+pub(super) fn with_test(sources: &[Source<'_>], program: usize, test: &TestId) -> Vec<Lane> {
     let has_test = |(_, tests, _): &(Kind, Tests, u64)| match tests {
-        Tests::Only(names) => test == WHOLE || names.iter().any(|name| name == test),
+        Tests::Only(names) => test.name().is_none_or(|test| names.iter().any(|name| name == test)),
         _ => true,
     };
     let lanes_of = |(index, source): (usize, &Source<'_>)| {

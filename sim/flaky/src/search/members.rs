@@ -16,9 +16,10 @@ use crate::{
     plan::Plan,
     pool,
     report::Cause,
-    run::{record::WHOLE, subject::Subject, watcher::Watcher},
+    run::{subject::Subject, watcher::Watcher},
     series::Listing,
     survey::Survey,
+    test_id::TestId,
 };
 
 /// An error that lists the names of all tests may have this many.
@@ -31,21 +32,21 @@ pub(super) struct Member {
     pub(super) subject: Subject,
     pub(super) survey: Survey,
     /// The tests that `--test` names, if it is given.
-    wanted: Option<BTreeSet<String>>,
+    wanted: Option<BTreeSet<TestId>>,
 }
 
 impl Member {
-    pub(super) fn is_wanted(&self, test: &str) -> bool {
+    pub(super) fn is_wanted(&self, test: &TestId) -> bool {
         self.wanted.as_ref().is_none_or(|wanted| wanted.contains(test))
     }
 
     /// Returns whether a result in the run of a plan counts. A failure outside any test does if only wanted tests have run.
-    pub(super) fn counts(&self, test: &str, plan: &Plan) -> bool {
+    pub(super) fn counts(&self, test: &TestId, plan: &Plan) -> bool {
         let has_only_wanted = || match &plan.selection.tests {
-            Tests::Only(tests) => tests.iter().all(|test| self.is_wanted(test)),
+            Tests::Only(tests) => tests.iter().all(|name| self.is_wanted(&TestId::single(name))),
             all => all == self.survey.tests(),
         };
-        self.is_wanted(test) || test == WHOLE && has_only_wanted()
+        self.is_wanted(test) || *test == TestId::Whole && has_only_wanted()
     }
 
     /// Drops the tests of a saved plan that the program no longer has.
@@ -68,7 +69,7 @@ impl Member {
         !self.subject.has_single_tests
             || !self.survey.profiles.is_empty()
             || !first.errors.is_empty() && self.subject.abilities.reports_begin
-            || is_users && !first.ending.is_success()
+            || is_users && !first.facts.ending.is_success()
     }
 }
 
@@ -105,7 +106,9 @@ pub(super) fn survey(
         let tests = match wanted {
             _ if is_listed && listing.names.is_empty() && subjects.len() > 1 => return Ok(None),
             Some(wanted) if is_listed && wanted.is_empty() => return Ok(None),
-            Some(wanted) if is_listed => Tests::Only(wanted.iter().cloned().collect()),
+            Some(wanted) if is_listed => {
+                Tests::Only(wanted.iter().filter_map(TestId::name).map(String::from).collect())
+            }
             _ => Tests::All,
         };
         let plan = baseline.with_tests(tests);
@@ -114,7 +117,7 @@ pub(super) fn survey(
 
     let mut all_names = Vec::new();
     for (subject, listing) in listed {
-        all_names.extend(listing.names.iter().map(|name| subject.full_name(name)));
+        all_names.extend(listing.names.iter().map(|name| subject.prefixed(name)));
     }
     let mut members = Vec::new();
     for (mut subject, survey) in subjects.into_iter().zip(surveys) {
@@ -122,7 +125,7 @@ pub(super) fn survey(
         for (_, record) in &survey.runs {
             subject.declare_order(&record.declared_order);
         }
-        all_names.extend(survey.names.iter().map(|name| subject.full_name(name)));
+        all_names.extend(survey.names.iter().map(|name| subject.prefixed(name)));
         members.push(Member { subject, survey, wanted: None });
     }
 
@@ -138,7 +141,9 @@ pub(super) fn survey(
 
     if options.causes.contains(&Cause::Clock) {
         for Member { subject, survey, wanted } in &mut members {
-            let is_wanted = |name: &str| wanted.as_ref().is_none_or(|wanted| wanted.contains(name));
+            let is_wanted = |name: &str| {
+                wanted.as_ref().is_none_or(|wanted| wanted.contains(&TestId::single(name)))
+            };
             survey.profile_clock(Watcher::new(subject, meter), is_wanted)?;
         }
     }
@@ -149,14 +154,14 @@ pub(super) fn survey(
 fn wanted_tests<'s>(
     options: &Options,
     programs: impl Iterator<Item = (&'s Subject, &'s Vec<String>)> + Clone,
-) -> Vec<Option<BTreeSet<String>>> {
+) -> Vec<Option<BTreeSet<TestId>>> {
     let Some(pattern) = &options.test else { return programs.map(|_| None).collect() };
     let matching = |matches: &dyn Fn(&str, &str) -> bool| -> Vec<_> {
         let of_program = |(subject, names): (&Subject, &Vec<String>)| {
-            let whole = (!subject.has_single_tests).then_some(WHOLE);
-            let names = names.iter().map(String::as_str).chain(whole);
-            let names = names.filter(|name| matches(name, &subject.full_name(name)));
-            Some(names.map(String::from).collect::<BTreeSet<_>>())
+            let whole = (!subject.has_single_tests).then_some(TestId::Whole);
+            let tests = names.iter().map(|name| TestId::single(name)).chain(whole);
+            let tests = tests.filter(|test| matches(test.text(), &subject.full_name(test)));
+            Some(tests.collect::<BTreeSet<_>>())
         };
         programs.clone().map(of_program).collect()
     };
@@ -189,9 +194,10 @@ fn check_tests(options: &Options, members: &[Member], all_names: &[String]) -> R
 
     let mut message = NO_TEST.to_owned();
     if let Some((_, record)) = members.iter().flat_map(|member| &member.survey.runs).next() {
-        let lines: Vec<_> = record.errors.first().unwrap_or(&record.output).lines().collect();
+        let quoted = record.errors.first().map_or(&record.output, |error| &error.message);
+        let lines: Vec<_> = quoted.lines().collect();
         if record.errors.is_empty() {
-            message += &format!("; {}", record.ending);
+            message += &format!("; {}", record.facts.ending);
         }
         for line in &lines[lines.len().saturating_sub(MAX_QUOTED_LINES)..] {
             message += &format!("\n  {}", excerpt(line.as_bytes()));

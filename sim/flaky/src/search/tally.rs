@@ -10,7 +10,8 @@ use crate::{
     exec::runner::interface::Tests,
     plan::{Delays, Plan, Stalls},
     report::Rate,
-    run::record::{Failure, Outcome, Record, TestRun, WHOLE},
+    run::record::{Failure, Outcome, Record, TestRun},
+    test_id::TestId,
 };
 
 /// The number of distinct failures that are kept for one test. Its further ones count toward the last.
@@ -178,7 +179,7 @@ struct FirstError {
 
 #[derive(Default)]
 struct ProgramTally {
-    tests: BTreeMap<String, TestTally>,
+    tests: BTreeMap<TestId, TestTally>,
     first_errors: Vec<FirstError>,
     /// The number of its runs that have had all its tests, and have reached their end.
     entire_runs: u64,
@@ -186,20 +187,20 @@ struct ProgramTally {
 
 impl ProgramTally {
     /// Returns the outcome of a test. That of the whole program is its first error that the survey has not had, if there is one.
-    fn outcome_of(&self, test: &TestRun, record: &Record) -> Option<Outcome> {
+    fn outcome_of(&self, id: &TestId, test: &TestRun, record: &Record) -> Option<Outcome> {
         let is_first = |error: &Failure| {
             self.first_errors.iter().any(|first| first.failure.identity() == error.identity())
         };
-        let errors = record.failures_outside_tests().filter(|_| test.name == WHOLE);
+        let errors = record.errors.iter().filter(|_| *id == TestId::Whole);
         let mut new_errors = errors.filter(|error| !is_first(error));
-        new_errors.next().map(Outcome::Failed).or_else(|| test.outcome.clone())
+        new_errors.next().cloned().map(Outcome::Failed).or_else(|| test.outcome.clone())
     }
 
     /// Counts a run that shows by its lack of a failure that this is not constant.
     fn add_entire_run(&mut self, member: &Member, example: &Example, record: &Record) {
         self.entire_runs += 1;
         for first in &mut self.first_errors {
-            if record.failure_of(WHOLE, &first.failure.identity()).is_some() {
+            if record.failure_of(&TestId::Whole, &first.failure.identity()).is_some() {
                 first.count += 1;
             } else {
                 example.keep_if_earlier(&mut first.absence);
@@ -209,7 +210,7 @@ impl ProgramTally {
         // A report of JUnit has a case for a failed set-up, in place of the tests of its class.
         if !member.subject.abilities.selects {
             let failing = self.tests.iter_mut().filter(|(_, tally)| !tally.symptoms.is_empty());
-            for (_, tally) in failing.filter(|(name, _)| record.test(name).is_none()) {
+            for (_, tally) in failing.filter(|(test, _)| record.test(test).is_none()) {
                 example.keep_if_earlier(&mut tally.absence);
             }
         }
@@ -220,8 +221,9 @@ impl ProgramTally {
         if !member.subject.abilities.selects {
             let plan = Arc::new(member.survey.runs[0].0.clone());
             let first = Example { purpose: Purpose::Survey, plan };
-            for (name, tally) in self.tests.iter_mut().filter(|(_, tally)| tally.passes == 0) {
-                let is_new = name != WHOLE && !member.survey.reported.contains(name);
+            for (test, tally) in self.tests.iter_mut().filter(|(_, tally)| tally.passes == 0) {
+                let is_new =
+                    matches!(test, TestId::Single(name) if !member.survey.reported.contains(name));
                 let absence = if is_new { Some(first.clone()) } else { tally.absence.take() };
                 if let Some(absence) = absence.filter(|_| !tally.symptoms.is_empty()) {
                     let count = self.entire_runs.saturating_sub(tally.failures()).max(1);
@@ -233,12 +235,12 @@ impl ProgramTally {
         let mut constant = Vec::new();
         for FirstError { failure, example, count, absence } in self.first_errors.drain(..) {
             let Some(absence) = absence else {
-                constant.push(member.subject.full_name(&failure.message));
+                constant.push(member.subject.prefixed(&failure.message));
                 continue;
             };
 
             // The runs with that error have counted as passes so far.
-            let whole = self.tests.entry(WHOLE.into()).or_default();
+            let whole = self.tests.entry(TestId::Whole).or_default();
             whole.passes = whole.passes.saturating_sub(count).max(1);
             whole.passing = [(Class::Plain, absence)].into();
             whole.add_failures(count.max(1), &failure, Class::Plain, &example);
@@ -274,7 +276,7 @@ impl Tally {
             let mut identities = BTreeSet::new();
             for (plan, record) in &member.survey.runs {
                 let example = Example { purpose: Purpose::Survey, plan: Arc::new(plan.clone()) };
-                let errors = record.failures_outside_tests();
+                let errors = record.errors.iter().cloned();
                 for failure in errors.filter(|error| identities.insert(error.identity())) {
                     let example = example.clone();
                     program.first_errors.push(FirstError {
@@ -294,13 +296,13 @@ impl Tally {
         tally
     }
 
-    pub(super) fn test(&self, program: usize, name: &str) -> Option<&TestTally> {
-        self.programs[program].tests.get(name)
+    pub(super) fn test(&self, program: usize, test: &TestId) -> Option<&TestTally> {
+        self.programs[program].tests.get(test)
     }
 
-    /// Iterates over the tests of a program that have had a result.
-    pub(super) fn names(&self, program: usize) -> impl Iterator<Item = &String> {
-        self.programs[program].tests.keys()
+    /// Iterates over the single tests of a program that have had a result.
+    pub(super) fn names(&self, program: usize) -> impl Iterator<Item = &str> {
+        self.programs[program].tests.keys().filter_map(TestId::name)
     }
 
     /// Returns the number of tests that have both passed and failed.
@@ -324,20 +326,21 @@ impl Tally {
         member: &Member,
         plan: &Plan,
         record: &Record,
-    ) -> Vec<(String, String)> {
+    ) -> Vec<(TestId, String)> {
         let program = &self.programs[index];
-        let new_failure = |test: &TestRun| {
-            let Outcome::Failed(failure) = program.outcome_of(test, record)? else { return None };
+        let new_failure = |(id, test): (TestId, &TestRun)| {
+            let Outcome::Failed(failure) = program.outcome_of(&id, test, record)? else {
+                return None;
+            };
             let identity = failure.identity();
-            let is_known =
-                program.tests.get(&test.name).is_some_and(|tally| tally.knows(&identity));
-            (!is_known && member.counts(&test.name, plan)).then(|| (test.name.clone(), identity))
+            let is_known = program.tests.get(&id).is_some_and(|tally| tally.knows(&identity));
+            (!is_known && member.counts(&id, plan)).then_some((id, identity))
         };
-        record.tests.iter().filter_map(new_failure).collect()
+        record.all_tests().filter_map(new_failure).collect()
     }
 
-    /// Returns the tests that have failed each of fewer than `min_runs` runs. [`WHOLE`] also stands for the errors of the first run.
-    pub(super) fn doubtful(&self, index: usize, min_runs: u64) -> Vec<String> {
+    /// Returns the tests that have failed each of fewer than `min_runs` runs. The whole program also stands for the errors of the first run.
+    pub(super) fn doubtful(&self, index: usize, min_runs: u64) -> Vec<TestId> {
         let program = &self.programs[index];
         let is_doubtful = |test: &TestTally| {
             test.passes == 0 && test.absence.is_none() && (1..min_runs).contains(&test.failures())
@@ -348,15 +351,18 @@ impl Tally {
         let has_doubtful_error =
             errors.any(|error| error.absence.is_none() && error.count < min_runs);
         tests
-            .map(|(name, _)| name.clone())
-            .chain(has_doubtful_error.then(|| WHOLE.into()))
+            .map(|(test, _)| test.clone())
+            .chain(has_doubtful_error.then_some(TestId::Whole))
             .collect()
     }
 
     /// Returns the tests that have passed the first run, and have failed all their runs with stalls, which lack most other tests.
     pub(super) fn failing_under_all_stalls(&self, index: usize, member: &Member) -> Vec<String> {
         let has_only_failed = |name: &str| {
-            let stalled = self.test(index, name).map(|test| test.stalled).unwrap_or_default();
+            let stalled = self
+                .test(index, &TestId::single(name))
+                .map(|test| test.stalled)
+                .unwrap_or_default();
             stalled.runs > 0 && stalled.failures == stalled.runs
         };
         let profiles = member.survey.profiles.iter().filter(|_| member.subject.abilities.selects);
@@ -375,14 +381,14 @@ impl Tally {
     ) {
         self.runs += 1;
         self.starts += u64::from(!record.is_branch);
-        self.hash = self.hash.wrapping_add(record.hash as u32);
-        for gap in &record.not_checked {
+        self.hash = self.hash.wrapping_add(record.facts.hash as u32);
+        for gap in &record.facts.not_checked {
             self.note_gap(gap.clone());
         }
 
         // An error of the first run has no test beside which its refusals could stand.
         if purpose == Purpose::Survey && !record.errors.is_empty() {
-            for refusal in &record.tests[0].missing_servers {
+            for refusal in &record.whole.missing_servers {
                 self.note_gap(refusal.clone());
             }
         }
@@ -390,9 +396,9 @@ impl Tally {
         let class = Class::of(plan, purpose);
         let example = Example { purpose, plan: Arc::new(plan.clone()) };
         let program = &mut self.programs[index];
-        for test in record.tests.iter().filter(|test| member.counts(&test.name, plan)) {
-            if let Some(outcome) = program.outcome_of(test, record) {
-                let tally = program.tests.entry(test.name.clone()).or_default();
+        for (id, test) in record.all_tests().filter(|(id, _)| member.counts(id, plan)) {
+            if let Some(outcome) = program.outcome_of(&id, test, record) {
+                let tally = program.tests.entry(id).or_default();
                 tally.add(&outcome, class, &example);
                 if tally.refused.is_empty() && !matches!(outcome, Outcome::Passed) {
                     tally.refused = record.refusals_of(test);
@@ -402,7 +408,7 @@ impl Tally {
 
         let tests = &plan.selection.tests;
         let has_all_tests = *tests == Tests::All || tests == member.survey.tests();
-        if has_all_tests && record.tests[0].has_passed() {
+        if has_all_tests && record.whole.has_passed() {
             program.add_entire_run(member, &example, record);
         }
     }

@@ -15,17 +15,15 @@ use super::{
 };
 use crate::{
     diagnosis::{Case, Diagnosis, diagnose},
-    exec::{race::deadline_after, target::Target},
+    exec::target::Target,
     options::{Meter, Options},
     plan::Plan,
     pool,
+    pool::deadline_after,
     report::{Cause, Finding, Rate, Report, TestReport, Verdict},
-    run::{
-        record::{Failure, WHOLE},
-        snapshot::Origin,
-        watcher::Watcher,
-    },
+    run::{record::Failure, snapshot::Snapshot, watcher::Watcher},
     saved::{Description, Saved},
+    test_id::TestId,
     values::Values,
 };
 
@@ -49,10 +47,9 @@ pub(super) struct Judge<'a> {
 }
 
 /// A test of the search.
-#[derive(Clone, Copy)]
 struct Test<'a> {
     member: usize,
-    name: &'a str,
+    id: TestId,
     tally: Option<&'a TestTally>,
     is_focused: bool,
 }
@@ -75,7 +72,7 @@ impl Judge<'_> {
     pub(super) fn complete(&self, report: &mut Report) {
         let tests = self.tests();
         let is_suspect = |test: &Test<'_>| test.tally.is_some_and(TestTally::is_suspect);
-        let suspects = Vec::from_iter(tests.iter().copied().filter(is_suspect));
+        let suspects = Vec::from_iter(tests.iter().filter(|test| is_suspect(test)));
 
         // Each test gets an equal share of the time that is left, so one that is hard to explain cannot starve the others.
         let deadline = deadline_after(self.options.experiment_time());
@@ -85,18 +82,19 @@ impl Judge<'_> {
             let left = suspects.len() - begun.fetch_add(1, Ordering::Relaxed);
             let time_left = deadline.saturating_duration_since(Instant::now());
             let share = (time_left / left.div_ceil(workers) as u32).max(MIN_SHARE.min(time_left));
-            let examination = self.examine(*test, share, self.options.jobs / workers.min(left));
+            let examination = self.examine(test, share, self.options.jobs / workers.min(left));
             self.meter.update(|progress| progress.explained += 1);
             examination
         });
 
         let mut examinations = examinations.into_iter();
-        for test in tests {
-            let examination = if is_suspect(&test) { examinations.next() } else { None };
+        for test in &tests {
+            let examination = if is_suspect(test) { examinations.next() } else { None };
             let test_report = self.report_on(test, examination, report);
 
             // A runner's own failures are worth a line only if there are any.
-            let is_extra = test.name == WHOLE && self.members[test.member].subject.has_single_tests;
+            let is_extra =
+                test.id == TestId::Whole && self.members[test.member].subject.has_single_tests;
             if !is_extra || !test_report.findings.is_empty() {
                 report.tests.push(test_report);
             }
@@ -111,21 +109,23 @@ impl Judge<'_> {
 
             // A later run may have tests that the first has lacked, as after a set-up that has failed only there.
             let surveyed = &member.survey.names;
-            let known: BTreeSet<_> = surveyed.iter().map(String::as_str).chain([WHOLE]).collect();
-            let later = self.tally.names(index).filter(|name| !known.contains(name.as_str()));
-            let names = surveyed.iter().chain(later).filter(|name| member.is_wanted(name));
-            tests.extend(names.map(String::as_str).chain([WHOLE]).map(|name| Test {
+            let known: BTreeSet<_> = surveyed.iter().map(String::as_str).collect();
+            let later = self.tally.names(index).filter(|name| !known.contains(name));
+            let singles = surveyed.iter().map(String::as_str).chain(later).map(TestId::single);
+            let wanted = singles.filter(|id| member.is_wanted(id));
+            tests.extend(wanted.chain([TestId::Whole]).map(|id| Test {
                 member: index,
-                name,
-                tally: self.tally.test(index, name),
-                is_focused: focused.contains(name) || !member.subject.has_single_tests,
+                tally: self.tally.test(index, &id),
+                is_focused: id.name().is_some_and(|name| focused.contains(name))
+                    || !member.subject.has_single_tests,
+                id,
             }));
         }
         tests
     }
 
     /// Runs the experiments on each distinct failure of a test.
-    fn examine(&self, test: Test<'_>, time: Duration, jobs: usize) -> Examination {
+    fn examine(&self, test: &Test<'_>, time: Duration, jobs: usize) -> Examination {
         let tally = test.tally.expect("a suspect has results");
         let deadline = deadline_after(time);
 
@@ -145,21 +145,22 @@ impl Judge<'_> {
 
     fn diagnose(
         &self,
-        test: Test<'_>,
+        test: &Test<'_>,
         class: Class,
         sighting: &Sighting,
         jobs: usize,
         deadline: Instant,
     ) -> Diagnosis {
         let Member { subject, survey, .. } = &self.members[test.member];
-        let origin = (survey.shares_start && self.has_prefix_cache).then(Origin::default);
+        let snapshot = (survey.shares_start && self.has_prefix_cache).then(Snapshot::default);
         let case = Case {
-            watcher: Watcher { origin: origin.as_ref(), ..Watcher::new(subject, self.meter) },
+            watcher: Watcher { snapshot: snapshot.as_ref(), ..Watcher::new(subject, self.meter) },
             survey,
-            test: test.name,
-            can_run_alone: subject.abilities.selects
-                && test.name != WHOLE
-                && class != Class::Behind,
+            test: &test.id,
+            selectable: test
+                .id
+                .name()
+                .filter(|_| subject.abilities.selects && class != Class::Behind),
             identity: &sighting.failure.identity(),
             failing: &sighting.example.plan,
             passing: test.tally.and_then(TestTally::passing_plan).expect("a suspect has passed"),
@@ -174,12 +175,12 @@ impl Judge<'_> {
     /// Adds a diagnosis to an examination, and returns whether its failure counts.
     fn consider(
         &self,
-        test: Test<'_>,
+        test: &Test<'_>,
         sighting: &Sighting,
         diagnosis: Diagnosis,
         examination: &mut Examination,
     ) -> bool {
-        let name = self.members[test.member].subject.full_name(test.name);
+        let name = self.members[test.member].subject.full_name(&test.id);
 
         // The user's own command fails as the first run does, and a saved failure is a regression test. No limit of the search
         // excuses either.
@@ -212,12 +213,12 @@ impl Judge<'_> {
 
     fn report_on(
         &self,
-        test: Test<'_>,
+        test: &Test<'_>,
         examination: Option<Examination>,
         whole: &mut Report,
     ) -> TestReport {
         let mut report = TestReport {
-            name: self.members[test.member].subject.full_name(test.name),
+            name: self.members[test.member].subject.full_name(&test.id),
             verdict: Verdict::NotRun,
             rate: Rate::default(),
             saved_rate: self.saved_rates(test).next(),
@@ -269,7 +270,7 @@ impl Judge<'_> {
     /// Describes what keeps a test from a pass, even if it has not failed.
     fn limit_of(
         &self,
-        test: Test<'_>,
+        test: &Test<'_>,
         tally: &TestTally,
         examination: Option<&Examination>,
     ) -> Option<Finding> {
@@ -295,16 +296,16 @@ impl Judge<'_> {
         }
     }
 
-    fn saved_rates(&self, test: Test<'_>) -> impl Iterator<Item = Rate> {
+    fn saved_rates(&self, test: &Test<'_>) -> impl Iterator<Item = Rate> {
         let is_own = move |(member, saved): &&(usize, &Saved)| {
-            *member == test.member && saved.test == test.name
+            *member == test.member && saved.test == test.id
         };
         self.saved.iter().filter(is_own).map(|(_, saved)| saved.rate)
     }
 
     fn save(
         &self,
-        test: Test<'_>,
+        test: &Test<'_>,
         report: &TestReport,
         finding: Finding,
         (identity, plan): (&str, Plan),
@@ -322,7 +323,7 @@ impl Judge<'_> {
         let plan = plan.with_selection(subject.with_predecessors(&plan.selection));
         let description = Description {
             program: subject.program.label.as_deref(),
-            test: test.name,
+            test: &test.id,
             cause: finding.cause,
             summary: &finding.summary,
             identity,

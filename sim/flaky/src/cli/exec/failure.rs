@@ -11,31 +11,34 @@ use sim_image::text::shell_word;
 
 use super::{
     arguments::Exec,
-    printer::{Printer, details, remark},
+    printer::{Printer, details},
 };
-use crate::exec::{
-    DEFAULT_SHRINK_TIME, Ending, Output,
-    project::SAVE_DIRECTORY,
-    schedule::Schedule,
-    search::{Failure, Search},
+use crate::{
+    cli::remark::remark,
+    exec::{Ending, project::SAVE_DIRECTORY, schedule::Schedule},
+    search::{
+        failed_seed::{DEFAULT_SHRINK_TIME, FailedSeed},
+        sweep::Sweep,
+    },
 };
 
-pub(super) struct Report<'a> {
+pub(super) struct SeedReport<'a> {
     pub(super) arguments: &'a Exec,
-    pub(super) search: &'a Search,
-    pub(super) failure: &'a Failure,
+    pub(super) sweep: &'a Sweep,
+    pub(super) failure: &'a FailedSeed,
     /// Whether it is of tests that no seed has passed.
     pub(super) may_always_fail: bool,
 }
 
-impl Report<'_> {
+impl SeedReport<'_> {
     /// Returns the schedule to which the failure has shrunk, if it has.
     pub(super) fn print(&self) -> Option<Schedule> {
-        let Failure { program, run, .. } = self.failure;
-        let Output { seed, ending, .. } = &run.output;
+        let FailedSeed { program, schedule, record } = self.failure;
+        let seed = schedule.seed;
+        let ending = &record.facts.ending;
         let place = program.name.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
         remark(&format!("seed {seed} failed{place}: {ending}"));
-        remark(&format!("its clock started at {}", Date::describe_start(run.output.date, *seed)));
+        remark(&format!("its clock started at {}", Date::describe_start(schedule.date, seed)));
 
         // Each run of a command that spins takes as long as the limit on that allows.
         let time = self.arguments.shrink_time.unwrap_or(DEFAULT_SHRINK_TIME);
@@ -49,7 +52,7 @@ impl Report<'_> {
             );
         }
 
-        let source = seed_flags(*seed, self.search.date);
+        let source = seed_flags(seed, self.sweep.date);
         if let Some(signal) = interrupt::received() {
             let flags = format!("{source} --seeds 1{}", search_flags(self.arguments));
             let command = self.repeating_command(&flags);
@@ -66,7 +69,7 @@ impl Report<'_> {
     }
 
     pub(super) fn print_repetition(&self) {
-        let seed = seed_flags(self.failure.run.output.seed, self.search.date);
+        let seed = seed_flags(self.failure.schedule.seed, self.sweep.date);
         let source = format!("{seed}{}", stall_flags(self.arguments));
         remark(&format!("repeat it with: {}", self.repeating_command(&source)));
     }
@@ -77,7 +80,7 @@ impl Report<'_> {
             |left| printer.progress(|| format!("shrinking: {} left", count(left, "stall")));
 
         let Some(race) =
-            self.failure.shrink(&self.search.input, self.search.jobs, time, &mut progress)
+            self.failure.shrink(&self.sweep.input, self.sweep.jobs, time, &mut progress)
         else {
             remark(
                 "a list of its stalls does not repeat the failure, so try the seed again, also with --no-breakpoints",

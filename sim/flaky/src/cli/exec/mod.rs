@@ -2,7 +2,7 @@
 
 mod arguments;
 mod failure;
-pub(super) mod printer;
+mod printer;
 mod search;
 mod verdict;
 
@@ -14,19 +14,21 @@ use sim_linux::supervision::Input;
 pub use self::arguments::Exec;
 use self::{
     failure::create_tagged_directory,
-    printer::{BROKEN_PIPE, Printer, details, remark},
+    printer::{BROKEN_PIPE, Printer, details},
     search::{search, seeds_of},
-    verdict::Verdict,
+    verdict::CommandVerdict,
 };
-use crate::exec::{
-    Ending,
-    input::RecordedInput,
-    job::{Observation, Run},
-    race::describe,
-    runner::NO_TEST,
-    schedule::{DEFAULT_MAX_DELAY, Schedule},
-    suite::{Preparation, Suite},
-    summary::Summary,
+use super::remark::remark;
+use crate::{
+    exec::{
+        Ending,
+        input::RecordedInput,
+        job::{Facts, Observation},
+        runner::NO_TEST,
+        schedule::{DEFAULT_MAX_DELAY, Schedule},
+        suite::{Preparation, Suite},
+    },
+    run::of_seed,
 };
 
 pub fn run(arguments: &Exec) -> Result<ExitCode, String> {
@@ -42,7 +44,7 @@ pub fn run(arguments: &Exec) -> Result<ExitCode, String> {
     // A command that runs in place must see the same directory as its repetition.
     if let Some(directory) = &arguments.cores {
         if directory.to_str().is_some_and(|name| name.parse::<u8>().is_ok()) {
-            printer::remark(
+            remark(
                 "--cores names the directory for core files; the seed chooses the number of processor cores",
             );
         }
@@ -91,7 +93,11 @@ fn prepare(arguments: &Exec) -> Result<Suite, String> {
 }
 
 /// Runs the programs, and returns the verdict of the first that fails, or else of the last that has a test.
-fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verdict, String> {
+fn run_once(
+    arguments: &Exec,
+    suite: &Suite,
+    schedule: &Schedule,
+) -> Result<CommandVerdict, String> {
     let is_recorded = arguments.debugger.is_wanted();
     let observation = Observation {
         traces: arguments.calls || arguments.stalls.is_some() || is_recorded,
@@ -105,7 +111,7 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verd
     let shared_input = RecordedInput::default();
     let input = || -> Input {
         if suite.programs.len() > 1 {
-            shared_input.open()
+            shared_input.open(&observation.is_cancelled)
         } else {
             Rc::new(RefCell::new(io::stdin()))
         }
@@ -121,27 +127,23 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verd
             remark(&format!("running {name}"));
         }
 
-        let mut summary = Summary::new(suite.runner.clone());
-        let mut run = program.job.run(schedule, &observation, input(), &mut |event| {
-            summary.read(&event);
-            printer.pass_on(event)
-        })?;
-        printer.end_run(&run.output);
-        has_tests |= !summary.is_empty();
+        let sink = &mut |event| printer.pass_on(event);
+        let mut record = of_seed::run(program, schedule, &observation, input(), sink)?;
+        printer.end_run(schedule.seed, &record.facts);
+        has_tests |= !record.lacks_tests();
 
-        let ending = run.output.ending.clone();
-        if failure.is_none() && !(ending.is_success() && summary.is_empty()) {
-            recorded = run.recorded.take();
+        let ending = record.facts.ending.clone();
+        if failure.is_none() && !(ending.is_success() && record.lacks_tests()) {
+            recorded = record.facts.recorded.take();
         }
-        let struck = schedule.check_struck(&run.stalls);
-        report_run(arguments, schedule, &struck, run);
+        let struck = schedule.check_struck(&record.facts.stalls);
+        report_run(arguments, schedule, &struck, &record.facts);
         if ending.is_success() {
             missed_stall = missed_stall.or(struck.err());
             continue;
         }
 
-        let identity = summary.identity(&ending);
-        failure.get_or_insert(Verdict::of_failure(suite, &ending, &identity, &summary.refusals));
+        failure.get_or_insert(CommandVerdict::of_failure(suite, &record));
         if !suite.goes_on_after_failure || ending == BROKEN_PIPE {
             break;
         }
@@ -150,26 +152,28 @@ fn run_once(arguments: &Exec, suite: &Suite, schedule: &Schedule) -> Result<Verd
     let mut verdict = match (failure, missed_stall) {
         (Some(failure), _) => failure,
         (None, _) if !has_tests && suite.failures.is_empty() => return Err(NO_TEST.into()),
-        (None, Some(reason)) => Verdict::none(&reason),
-        (None, None) => Verdict::of(Conclusion::Passed),
+        (None, Some(reason)) => CommandVerdict::without_verdict(&reason),
+        (None, None) => CommandVerdict::of(Conclusion::Passed),
     };
     verdict.recorded = recorded;
     Ok(verdict)
 }
 
 /// Describes an ending that the exit code does not show, and the listed stalls. `struck` is whether all of those have struck.
-fn report_run(arguments: &Exec, schedule: &Schedule, struck: &Result<(), String>, mut run: Run) {
+fn report_run(arguments: &Exec, schedule: &Schedule, struck: &Result<(), String>, facts: &Facts) {
     // The verdict names a limit, and a stall that a pass has missed.
-    let ending = &run.output.ending;
+    let ending = &facts.ending;
     if !matches!(ending, Ending::Exited(_) | Ending::Exceeded(_)) && *ending != BROKEN_PIPE {
         remark(&ending.to_string());
     }
 
-    match struck {
-        _ if arguments.stalls.is_none() => run.notes.clear(),
-        Ok(()) => remark(&format!("{} struck", count(schedule.stalls().len(), "stall"))),
-        Err(reason) if !ending.is_success() => remark(reason),
-        Err(_) => {}
+    if arguments.stalls.is_some() {
+        match struck {
+            Ok(()) => remark(&format!("{} struck", count(schedule.stalls().len(), "stall"))),
+            Err(reason) if !ending.is_success() => remark(reason),
+            Err(_) => {}
+        }
+        details(&facts.stall_lines);
     }
-    details(&describe(run));
+    details(&facts.thread_lines);
 }

@@ -5,18 +5,20 @@ use std::{
     io::{
         ErrorKind, Write as _, {self},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use harness::low_level::text::{one_line, print_stderr};
 use sim_image::text::with_relative_paths;
 use sim_linux::supervision::{Event, MAX_GAPS};
 
-use crate::exec::{Ending, Output};
+use crate::{
+    cli::remark::{PROGRESS_INTERVAL, remark},
+    exec::{Ending, job::Facts},
+};
 
 /// The end of a command whose reader has gone: by SIGPIPE, of which a shell prints nothing.
 pub(super) const BROKEN_PIPE: Ending = Ending::Signaled(13);
-pub(in crate::cli) const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Printer {
     is_verbose: bool,
@@ -66,14 +68,14 @@ impl Printer {
     }
 
     /// Prints the gaps of a run that are new, and perhaps its hash.
-    pub(super) fn end_run(&mut self, output: &Output) {
-        for gap in &output.not_checked {
+    pub(super) fn end_run(&mut self, seed: u64, facts: &Facts) {
+        for gap in &facts.not_checked {
             if self.reported_gaps.len() < MAX_GAPS && self.reported_gaps.insert(gap.clone()) {
                 remark(&format!("not checked: {}", one_line(gap)));
             }
         }
         if self.is_verbose {
-            remark(&format!("seed {} has the hash {:016x}", output.seed, output.hash));
+            remark(&format!("seed {seed} has the hash {:016x}", facts.hash));
         }
     }
 
@@ -84,11 +86,6 @@ impl Printer {
             remark(&text());
         }
     }
-}
-
-/// Prints a line of our own among the command's errors.
-pub(in crate::cli) fn remark(text: &str) {
-    print_stderr(&format!("orrery-sim: {text}"));
 }
 
 /// Prints the lines that belong to a remark.

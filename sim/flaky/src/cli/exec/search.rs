@@ -13,29 +13,34 @@ use sim_linux::supervision::Event;
 
 use super::{
     arguments::Exec,
-    failure::{Report, command_with, search_flags, seed_flags},
-    printer::{BROKEN_PIPE, Printer, remark},
-    verdict::Verdict,
+    failure::{SeedReport, command_with, search_flags, seed_flags},
+    printer::{BROKEN_PIPE, Printer},
+    verdict::CommandVerdict,
 };
 use crate::{
+    cli::remark::remark,
     exec::{
-        Ending, Output,
+        Ending,
         debugging::RecordedRun,
         input::RecordedInput,
         job::Observation,
         schedule::{DEFAULT_MAX_DELAY, Schedule},
-        search::{Failure, Observer, Outcome, Record, Search},
         suite::Suite,
     },
     pool::job_count,
+    run::record::Record,
+    search::{
+        failed_seed::FailedSeed,
+        sweep::{Observer, Passes, Stop, Sweep},
+    },
 };
 
-struct Progress {
+struct Follower {
     printer: Printer,
     started: Instant,
 }
 
-impl Observer for Progress {
+impl Observer for Follower {
     fn begin_run(&mut self, passed: u64) {
         self.printer.progress(|| {
             let seconds = self.started.elapsed().as_secs();
@@ -47,8 +52,8 @@ impl Observer for Progress {
         self.printer.pass_on(event)
     }
 
-    fn end_run(&mut self, output: &Output) {
-        self.printer.end_run(output);
+    fn end_run(&mut self, seed: u64, record: &Record) {
+        self.printer.end_run(seed, &record.facts);
     }
 }
 
@@ -67,9 +72,9 @@ pub(super) fn search(
     suite: &Suite,
     seeds: RangeInclusive<u64>,
     date: Date,
-) -> Result<Verdict, String> {
+) -> Result<CommandVerdict, String> {
     let _signals = interrupt::catch_signals();
-    let search = Search {
+    let sweep = Sweep {
         date,
         max_delay: arguments.max_delay.unwrap_or(DEFAULT_MAX_DELAY),
         time: arguments.time,
@@ -84,75 +89,76 @@ pub(super) fn search(
         input: RecordedInput::default(),
     };
     let printer = Printer::new(arguments.verbose, arguments.calls);
-    let record =
-        search.run(&suite.programs, seeds, &mut Progress { printer, started: Instant::now() })?;
+    let follower = &mut Follower { printer, started: Instant::now() };
+    let (passes, stop) = sweep.run(&suite.programs, seeds, follower);
 
-    Ok(match &record.outcome {
-        Outcome::Passed => {
-            report_pass(suite, &record);
-            Verdict::of(Conclusion::Passed)
+    match stop {
+        None => {
+            report_pass(suite, &passes);
+            Ok(CommandVerdict::of(Conclusion::Passed))
         }
-        Outcome::Failed(failure) => judge(arguments, suite, &search, failure, record.passed == 0)?,
-        Outcome::Stopped { seed, ending } => {
-            if *ending != BROKEN_PIPE {
+        Some(Stop::Failed(failure)) => judge(arguments, suite, &sweep, &failure, passes.seeds == 0),
+        Some(Stop::Observer { seed, ending }) => {
+            if ending != BROKEN_PIPE {
                 remark(&format!("seed {seed} failed: {ending}"));
             }
-            Verdict::of_ending(suite, ending)
+            Ok(CommandVerdict::of_ending(suite, &ending))
         }
-        Outcome::Interrupted(signal) => {
-            report_interruption(arguments, date, &record, *signal);
-            Verdict::of(Conclusion::Interrupted(*signal))
+        Some(Stop::Interrupted(signal)) => {
+            report_interruption(arguments, date, &passes, signal);
+            Ok(CommandVerdict::of(Conclusion::Interrupted(signal)))
         }
-    })
+        Some(Stop::Error(error)) => Err(error),
+    }
 }
 
 /// Reports a seed that has not passed, and shrinks it if it is a finding. `is_first` is whether no seed has passed before.
 fn judge(
     arguments: &Exec,
     suite: &Suite,
-    search: &Search,
-    failure: &Failure,
+    sweep: &Sweep,
+    failure: &FailedSeed,
     is_first: bool,
-) -> Result<Verdict, String> {
-    let Failure { run, identity, refusals, .. } = failure;
-    let ending = &run.output.ending;
+) -> Result<CommandVerdict, String> {
+    let record = &failure.record;
+    let ending = &record.facts.ending;
 
     // After a pass, the seed's order must be the cause even of such an ending. With `-x`, pytest-xdist reports a failed test as an
     // interruption.
-    let may_lack_verdict = is_first && !identity.names_failure();
+    let may_lack_verdict = is_first && !record.names_failure();
     if let Some(cause) = suite.obstacle(ending).filter(|_| may_lack_verdict) {
         remark(&format!("no verdict: {cause}"));
-        return Ok(Verdict::of_ending(suite, ending));
+        return Ok(CommandVerdict::of_ending(suite, ending));
     }
 
-    let mut verdict = Verdict::of_failure(suite, ending, identity, refusals);
+    let mut verdict = CommandVerdict::of_failure(suite, record);
     let may_always_fail = is_first && suite.runner.is_some();
-    let report = Report { arguments, search, failure, may_always_fail };
-    if identity.limit.is_some() {
+    let report = SeedReport { arguments, sweep, failure, may_always_fail };
+    if record.excuse().is_some() {
         report.print_repetition();
         return Ok(verdict);
     }
 
     let shrunk = report.print();
     if arguments.debugger.is_wanted() {
-        verdict.recorded = record_failure(search, failure, shrunk)?;
+        verdict.recorded = record_failure(sweep, failure, shrunk)?;
     }
     Ok(verdict)
 }
 
 /// Records a failure for the debugger, with the stalls to which it has shrunk, or else those of its seed. A signal cancels that.
 fn record_failure(
-    search: &Search,
-    failure: &Failure,
+    sweep: &Sweep,
+    failure: &FailedSeed,
     shrunk: Option<Schedule>,
 ) -> Result<Option<RecordedRun>, String> {
     if interrupt::received().is_some() {
         return Ok(None);
     }
 
-    let seed = failure.run.output.seed;
-    let schedule = shrunk.unwrap_or_else(|| Schedule::of_seed(seed, search.date, search.max_delay));
-    match failure.record(&schedule, &search.input) {
+    let seed = failure.schedule.seed;
+    let schedule = shrunk.unwrap_or_else(|| failure.schedule.clone());
+    match failure.record(&schedule, &sweep.input) {
         _ if interrupt::received().is_some() => Ok(None),
         None => Err(format!(
             "the failure of seed {seed} has not repeated in the run for the debugger; if a file of the host has just changed, try again"
@@ -161,29 +167,29 @@ fn record_failure(
     }
 }
 
-fn report_pass(suite: &Suite, record: &Record) {
+fn report_pass(suite: &Suite, passes: &Passes) {
     if suite.programs.len() > 1 {
         let all = count(suite.programs.len(), "test program");
-        remark(&format!("tests have run in {} of {all}", record.programs.len()));
+        remark(&format!("tests have run in {} of {all}", passes.programs.len()));
     }
-    remark(&format!("threads have stalled at {}", count(record.places.len(), "place")));
-    remark(&format!("{} passed", count(record.passed, "seed")));
+    remark(&format!("threads have stalled at {}", count(passes.places.len(), "place")));
+    remark(&format!("{} passed", count(passes.seeds, "seed")));
 }
 
 /// Prints the results so far, and the command that runs the seeds and the time that are left.
-fn report_interruption(arguments: &Exec, date: Date, record: &Record, signal: Signal) {
+fn report_interruption(arguments: &Exec, date: Date, passes: &Passes, signal: Signal) {
     let Exec { seed, seeds, time, only, .. } = arguments;
-    let mut flags = seed_flags(seed.unwrap_or(0) + record.passed, date);
-    flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - record.passed)));
+    let mut flags = seed_flags(seed.unwrap_or(0) + passes.seeds, date);
+    flags.extend(seeds.map(|seeds| format!(" --seeds {}", seeds - passes.seeds)));
     flags.extend(time.map(|limit| {
-        format!(" --time {}s", limit.saturating_sub(record.started.elapsed()).as_secs().max(1))
+        format!(" --time {}s", limit.saturating_sub(passes.started.elapsed()).as_secs().max(1))
     }));
     flags += &search_flags(arguments);
 
-    remark(&format!("threads have stalled at {}", count(record.places.len(), "place")));
+    remark(&format!("threads have stalled at {}", count(passes.places.len(), "place")));
     remark(&format!(
         "interrupted by {signal} after {} passed, so there is no verdict",
-        count(record.passed, "seed")
+        count(passes.seeds, "seed")
     ));
     remark(&format!("continue with: {}", command_with(arguments, only.as_deref(), &flags)));
 }

@@ -4,11 +4,14 @@ use std::process::ExitCode;
 
 use harness::Conclusion;
 
-use super::printer::remark;
-use crate::exec::{Ending, debugging::RecordedRun, suite::Suite, summary::Identity};
+use crate::{
+    cli::remark::remark,
+    exec::{Ending, debugging::RecordedRun, suite::Suite},
+    run::record::Record,
+};
 
 /// The result of a search, or of one run of each program.
-pub(super) struct Verdict {
+pub(super) struct CommandVerdict {
     conclusion: Conclusion,
     /// The code with which the command has failed.
     own_code: Option<u8>,
@@ -16,13 +19,13 @@ pub(super) struct Verdict {
     pub(super) recorded: Option<RecordedRun>,
 }
 
-impl Verdict {
+impl CommandVerdict {
     pub(super) fn of(conclusion: Conclusion) -> Self {
         Self { conclusion, own_code: None, recorded: None }
     }
 
     /// Prints why there is none.
-    pub(super) fn none(reason: &str) -> Self {
+    pub(super) fn without_verdict(reason: &str) -> Self {
         remark(&format!("no verdict: {reason}"));
         Self::of(Conclusion::NoVerdict)
     }
@@ -34,16 +37,14 @@ impl Verdict {
     }
 
     /// Takes a run that has not passed, and prints what the simulation has contributed to that.
-    pub(super) fn of_failure(
-        suite: &Suite,
-        ending: &Ending,
-        identity: &Identity,
-        refusals: &[String],
-    ) -> Self {
-        for refusal in refusals {
+    pub(super) fn of_failure(suite: &Suite, record: &Record) -> Self {
+        for refusal in &record.whole.missing_servers {
             remark(&format!("refused: {refusal}"));
         }
-        identity.limit.as_deref().map_or_else(|| Self::of_ending(suite, ending), Self::none)
+        match record.excuse() {
+            Some(limit) => Self::without_verdict(&limit),
+            None => Self::of_ending(suite, &record.facts.ending),
+        }
     }
 
     /// Adds the failures that the build has found, and prints them.

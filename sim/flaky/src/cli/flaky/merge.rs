@@ -26,7 +26,7 @@ struct Part<'a> {
 }
 
 /// A finding, with the text of its plan.
-struct Candidate<'a> {
+struct PlannedFinding<'a> {
     finding: Finding,
     plan: Option<&'a String>,
 }
@@ -88,7 +88,7 @@ fn merge_test(parts: &[Part], directory: &Path, plans: &mut Plans) -> TestReport
     };
 
     let findings =
-        distinct_findings(parts, verdict).into_iter().map(|Candidate { finding, plan }| {
+        distinct_findings(parts, verdict).into_iter().map(|PlannedFinding { finding, plan }| {
             let file = plan.and(finding.file.as_deref()).and_then(|file| path_in(directory, file));
             plans.extend(file.clone().zip(plan.cloned()));
             Finding { file, ..finding }
@@ -110,8 +110,8 @@ fn merge_test(parts: &[Part], directory: &Path, plans: &mut Plans) -> TestReport
 }
 
 /// Keeps the best finding for each cause, as a search does.
-fn distinct_findings<'a>(parts: &[Part<'a>], verdict: Verdict) -> Vec<Candidate<'a>> {
-    let mut best: BTreeMap<Cause, Candidate> = BTreeMap::new();
+fn distinct_findings<'a>(parts: &[Part<'a>], verdict: Verdict) -> Vec<PlannedFinding<'a>> {
+    let mut best: BTreeMap<Cause, PlannedFinding> = BTreeMap::new();
     let is_outranked =
         |test: &TestReport| test.verdict == Verdict::Limited && verdict != test.verdict;
     for Part { shard, test } in parts.iter().filter(|part| !is_outranked(part.test)) {
@@ -124,14 +124,14 @@ fn distinct_findings<'a>(parts: &[Part<'a>], verdict: Verdict) -> Vec<Candidate<
             }
 
             if best.get(&finding.cause).is_none_or(|kept| rank(&finding) < rank(&kept.finding)) {
-                best.insert(finding.cause, Candidate { finding, plan });
+                best.insert(finding.cause, PlannedFinding { finding, plan });
             }
         }
     }
 
     // Another shard may have explained the same failure.
     let unknown = best.remove(&Cause::Unknown);
-    let is_unexplained = |unknown: &Candidate| {
+    let is_unexplained = |unknown: &PlannedFinding| {
         best.values().all(|other| assertion(&other.finding) != assertion(&unknown.finding))
     };
     let unknown = unknown.filter(is_unexplained);

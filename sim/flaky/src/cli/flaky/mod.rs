@@ -38,7 +38,7 @@ use self::{
     outputs::{Results, Scope},
     shard::ShardFile,
 };
-use super::exec::printer::remark;
+use super::remark::remark;
 use crate::{Report, options::Options, search::phases::search};
 
 pub fn run(arguments: &Flaky) -> Result<ExitCode, String> {

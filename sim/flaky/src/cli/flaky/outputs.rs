@@ -14,7 +14,7 @@ use sim_image::text::{file_name, print};
 use super::{
     arguments::Policy, files, json, junit, known::KnownTests, page, review::Review, screen,
 };
-use crate::{Report, cli::exec::printer::remark};
+use crate::{Report, cli::remark::remark};
 
 pub struct Outputs<'a> {
     pub policy: &'a Policy,

@@ -8,7 +8,7 @@ use harness::{
 };
 
 use crate::{
-    cli::exec::printer::{self, PROGRESS_INTERVAL},
+    cli::remark::{PROGRESS_INTERVAL, remark},
     exec::runner::Remarks,
     options::{Meter, Phase, Progress},
 };
@@ -29,11 +29,11 @@ impl Status for SearchStatus {
 pub(super) fn show<T>(is_json: bool, work: impl FnOnce(Remarks<'_>, &Meter) -> T) -> T {
     let meter = Arc::<Meter>::default();
     if is_json {
-        return work(&printer::remark, &meter);
+        return work(&remark, &meter);
     }
 
     let line = StatusLine::show(SearchStatus(meter.clone()));
-    work(&|text| line.suspend(|| printer::remark(text)), &meter)
+    work(&|text| line.suspend(|| remark(text)), &meter)
 }
 
 fn describe(Progress { phase, runs, results, suspects, explained }: Progress) -> Option<String> {

@@ -15,7 +15,7 @@ use crate::{
 };
 
 #[derive(Serialize)]
-struct Document<'a> {
+struct ReplayDocument<'a> {
     verdict: &'static str,
     name: &'a str,
     result: &'a str,
@@ -54,8 +54,13 @@ pub(super) fn run(
             Replayed::NoVerdict(reason) => Some(reason.as_str()),
             _ => None,
         };
-        let document =
-            Document { verdict: conclusion.name(), name: &replay.name, result, finding, reason };
+        let document = ReplayDocument {
+            verdict: conclusion.name(),
+            name: &replay.name,
+            result,
+            finding,
+            reason,
+        };
         serde_json::to_string_pretty(&document)
             .map_err(|error| format!("cannot write JSON: {error}"))?
     } else {

@@ -21,6 +21,7 @@ use super::{
         Selection,
     },
     libtest,
+    report::Mention,
     tool::{build_failure, is_flag, run_tool},
 };
 
@@ -75,12 +76,8 @@ impl Runner for Cargo {
         Ok(Some(build))
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        libtest::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        libtest::failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        libtest::mention_in(line)
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     driver::{
-        DriverCall, Report, Table, line_of_doc_test, {self},
+        DriverCall, OutputForm, Table, line_of_doc_test, {self},
     },
     hook::{Call, Mode, RUNNER_VARIABLES, Recording},
     interface::{BuiltProgram, Invocation, Remarks, TestProgram},
@@ -61,7 +61,7 @@ pub(super) struct DocTests {
 
 /// The part of cargo's output that belongs to one crate.
 #[derive(Default)]
-struct Section {
+struct CrateOutput {
     name: String,
     tests: Vec<DocTest>,
     /// The lines that rustdoc has printed outside its tests, and whether it has come to the end of their results.
@@ -71,14 +71,14 @@ struct Section {
 
 struct DocTest {
     name: String,
-    kind: Kind,
+    kind: HostResult,
     /// The text with which it has failed on the host.
     output: String,
     call: Option<Call>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum HostResult {
     /// It has failed on the host. With a call, that was the hook's doing.
     Failed,
     /// It has passed on the host. With a call, that shows that it should panic.
@@ -90,7 +90,7 @@ enum Kind {
 
 /// One run of cargo. Its recording holds the programs.
 struct Pass {
-    sections: Vec<Section>,
+    sections: Vec<CrateOutput>,
     /// The calls that no failure names, in their order.
     unnamed: Vec<Call>,
     _recording: Recording,
@@ -111,7 +111,11 @@ impl DocCommand<'_> {
         let mut built = DocTests::default();
         for section in &pass.sections {
             built.failures.extend(section.failures());
-            if section.tests.iter().any(|test| test.kind == Kind::Passed && test.call.is_none()) {
+            if section
+                .tests
+                .iter()
+                .any(|test| test.kind == HostResult::Passed && test.call.is_none())
+            {
                 return Err(format!(
                     "this rustdoc cannot hand over the doc tests of {}; use Rust 1.89 or later, or leave them out with --tests",
                     section.name
@@ -198,7 +202,7 @@ impl Pass {
         let tests = sections.flat_map(|(position, section)| {
             section.tests.iter_mut().map(move |test| (position, test))
         });
-        tests.filter(|(_, test)| test.kind == Kind::Passed)
+        tests.filter(|(_, test)| test.kind == HostResult::Passed)
     }
 
     fn name_calls_in_order(&mut self) -> Result<(), String> {
@@ -225,13 +229,13 @@ fn joined_output(tool: &mut Command) -> io::Result<(bool, String)> {
     Ok((status.success(), String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-fn sections_in(output: &str) -> Vec<Section> {
-    let mut sections: Vec<Section> = Vec::new();
+fn sections_in(output: &str) -> Vec<CrateOutput> {
+    let mut sections: Vec<CrateOutput> = Vec::new();
     // The position of the failed test whose output this is.
     let mut owner = None;
     for line in output.lines() {
         if let Some(name) = line.strip_prefix("   Doc-tests ") {
-            sections.push(Section { name: name.into(), ..Section::default() });
+            sections.push(CrateOutput { name: name.into(), ..CrateOutput::default() });
             owner = None;
             continue;
         }
@@ -259,15 +263,15 @@ fn result_in(line: &str) -> Option<DocTest> {
     let (title, result) = line.strip_prefix("test ")?.split_once(" ... ")?;
     let (name, mode) = title.split_at(title.rfind(')')? + 1);
     let kind = match result.split([',', ' ']).next()? {
-        "ok" if mode.starts_with(" - compile") => Kind::Compiled,
-        "ok" => Kind::Passed,
-        "ignored" => Kind::Ignored,
-        _ => Kind::Failed,
+        "ok" if mode.starts_with(" - compile") => HostResult::Compiled,
+        "ok" => HostResult::Passed,
+        "ignored" => HostResult::Ignored,
+        _ => HostResult::Failed,
     };
     Some(DocTest { name: name.into(), kind, output: String::new(), call: None })
 }
 
-impl Section {
+impl CrateOutput {
     fn failures(&self) -> Vec<String> {
         let failed = self.tests.iter().filter(|test| test.has_failed());
         let mut failures: Vec<_> = failed
@@ -301,7 +305,7 @@ impl Section {
         let mut files: BTreeMap<&PathBuf, String> = BTreeMap::new();
         for test in &tests {
             let Some(Call { program, copy, .. }) = &test.call else {
-                let kind = if test.kind == Kind::Ignored { "ignored" } else { "compiled" };
+                let kind = if test.kind == HostResult::Ignored { "ignored" } else { "compiled" };
                 table.add(&test.name, &[("kind", kind)], [].into_iter());
                 continue;
             };
@@ -312,7 +316,7 @@ impl Section {
                 install(&directory.join(&file), &fs::read(copy)?)?;
                 files.insert(&program.executable, file);
             }
-            let kind = if test.kind == Kind::Passed { "panics" } else { "passes" };
+            let kind = if test.kind == HostResult::Passed { "panics" } else { "passes" };
             let settings = [("kind", kind), ("file", &files[&program.executable])];
             let number = program.variables.get_key_value(NUMBER_VARIABLE);
             table.add(&test.name, &settings, number.into_iter());
@@ -322,7 +326,7 @@ impl Section {
             program: String::new(),
             table: table.install(&directory)?,
             is_side_by_side,
-            report: Report::Rustdoc,
+            report: OutputForm::Rustdoc,
             tests: tests.iter().map(|test| test.name.clone()).collect(),
         };
         let directory = first.map_or(".".into(), |first| first.directory.clone());
@@ -332,7 +336,7 @@ impl Section {
 
 impl DocTest {
     fn has_failed(&self) -> bool {
-        self.kind == Kind::Failed && self.call.is_none()
+        self.kind == HostResult::Failed && self.call.is_none()
     }
 }
 

@@ -17,17 +17,17 @@ const MAX_MANIFEST_MEBIBYTES: u64 = 16;
 struct Artifact {
     executable: PathBuf,
     manifest_path: PathBuf,
-    target: Description,
+    target: TargetMetadata,
 }
 
 #[derive(Deserialize)]
-struct Description {
+struct TargetMetadata {
     name: String,
     kind: Vec<String>,
     src_path: PathBuf,
 }
 
-pub(super) struct Target {
+pub(super) struct CargoTarget {
     /// Its main source file, relative to its workspace.
     pub(super) source: String,
     pub(super) uses_libtest: bool,
@@ -36,7 +36,7 @@ pub(super) struct Target {
 /// Returns the targets in the messages of a build, by their executables.
 ///
 /// It rejects a build for another machine. Cargo would pass its programs to the user's own runner, which really runs them.
-pub(super) fn targets_in(messages: &[u8]) -> Result<BTreeMap<PathBuf, Target>, String> {
+pub(super) fn targets_in(messages: &[u8]) -> Result<BTreeMap<PathBuf, CargoTarget>, String> {
     let mut targets = BTreeMap::new();
     for line in String::from_utf8_lossy(messages).lines() {
         // A procedural macro may print anything.
@@ -51,7 +51,7 @@ pub(super) fn targets_in(messages: &[u8]) -> Result<BTreeMap<PathBuf, Target>, S
 
         let kind = target.kind.first().map_or("lib", String::as_str);
         let uses_libtest = uses_libtest(package, kind, &target.name);
-        targets.insert(executable, Target { source, uses_libtest });
+        targets.insert(executable, CargoTarget { source, uses_libtest });
     }
     Ok(targets)
 }

@@ -15,7 +15,7 @@ use super::{
     failure_text::{FailureText, place_in},
     flags::without_flags,
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests, number_of},
-    report::{Reader, Stream, TestEvent},
+    report::{Mention, Reader, Stream, TestEvent},
 };
 use crate::exec::outcome::Ending;
 
@@ -61,9 +61,10 @@ impl Runner for Ctest {
         "ctest"
     }
 
-    fn failure_in(&self, line: &str) -> Option<String> {
+    fn mention_in(&self, line: &str) -> Option<Mention> {
         let result = ResultLine::parse(line)?;
-        (!result.has_passed() && !result.is_skipped()).then(|| result.test.into())
+        (!result.has_passed() && !result.is_skipped())
+            .then(|| Mention::FailedTest(result.test.into()))
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {

@@ -27,7 +27,7 @@ const MARK: &str = "\u{1e}orrery-sim ";
 
 /// The form of the script's output.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Report {
+pub(super) enum OutputForm {
     Nextest,
     Rustdoc,
     Marks,
@@ -41,7 +41,7 @@ pub(super) struct DriverCall {
     /// The result of [`Table::install`], or empty.
     pub(super) table: String,
     pub(super) is_side_by_side: bool,
-    pub(super) report: Report,
+    pub(super) report: OutputForm,
     pub(super) tests: Vec<String>,
 }
 
@@ -94,7 +94,7 @@ impl DriverCall {
             program: program.clone(),
             table: table.clone(),
             is_side_by_side: lanes != "1",
-            report: Report::Marks,
+            report: OutputForm::Marks,
             tests: tests.to_vec(),
         })
     }
@@ -103,10 +103,10 @@ impl DriverCall {
         let is_needed = self.is_side_by_side && self.tests.len() > 1;
         let lanes = if is_needed { MIN_SIDE_BY_SIDE } else { 1 };
         let report = match self.report {
-            Report::Nextest => "nextest",
-            Report::Rustdoc => "rustdoc",
-            Report::Marks => "marks",
-            Report::Events => "events",
+            OutputForm::Nextest => "nextest",
+            OutputForm::Rustdoc => "rustdoc",
+            OutputForm::Marks => "marks",
+            OutputForm::Events => "events",
         };
         let head = [self.program.clone(), self.table.clone(), lanes.to_string(), report.into()];
         [&head, &self.tests[..]].concat()
@@ -131,7 +131,7 @@ impl DriverCall {
         let unlisted = self.tests;
         let call = Self { is_side_by_side: selection.side_by_side, tests, ..self };
 
-        let has_events = call.report == Report::Events;
+        let has_events = call.report == OutputForm::Events;
         let lanes = if call.is_side_by_side { MIN_SIDE_BY_SIDE } else { 1 };
         Instrumentation {
             arguments: call.arguments(),

@@ -19,6 +19,7 @@ use super::{
         Abilities, Build, BuiltProgram, Instrumentation, Invocation, Origin, Remarks, Runner,
         Selection,
     },
+    report::Mention,
     tool::{build_failure, is_flag, run_tool},
 };
 use crate::exec::outcome::Ending;
@@ -67,24 +68,8 @@ impl Runner for Go {
         Ok(Some(build))
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        // Go gives no number. Its warning cancels the `PASS` that follows.
-        if line == "testing: warning: no tests to run" {
-            return Some(-1);
-        }
-
-        // In an image `go test` itself runs, and may print only one line for each package.
-        if line.starts_with("ok  \t") {
-            Some(i64::from(!line.ends_with("[no tests to run]")))
-        } else if line.ends_with("[no test files]") {
-            Some(0)
-        } else {
-            line.ends_with("PASS").then_some(1)
-        }
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        go_output::failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        go_output::mention_in(line)
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {

@@ -20,7 +20,7 @@ use std::{
 
 use super::{
     go_crash::Crash,
-    report::{Reader, Stream, TestEvent},
+    report::{Mention, Reader, Stream, TestEvent},
     tool::{OutputEnd, bounded_message},
 };
 use crate::exec::outcome::Ending;
@@ -105,7 +105,7 @@ struct Log {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Verdict {
+enum TestResult {
     Pass,
     Skip,
     Fail,
@@ -114,7 +114,7 @@ enum Verdict {
 #[derive(Default)]
 struct OpenTest {
     /// It has none while it runs.
-    verdict: Option<Verdict>,
+    result: Option<TestResult>,
     logs: VecDeque<Log>,
     /// The first failed subtest that has no failed subtest of its own, or else the test.
     culprit: String,
@@ -180,14 +180,14 @@ impl VerboseReader {
     }
 
     fn running(&self) -> impl Iterator<Item = &String> {
-        self.open.iter().filter(|(_, test)| test.verdict.is_none()).map(|(name, _)| name)
+        self.open.iter().filter(|(_, test)| test.result.is_none()).map(|(name, _)| name)
     }
 
     /// Returns whether the line is Go's report of a test's progress.
     fn read_progress(&mut self, line: &str, events: &mut Vec<TestEvent>) -> bool {
         let Some((verb, name)) = progress_in(line) else { return false };
         let exists = self.package.as_ref().is_none_or(|package| package.functions.contains(name));
-        let is_running = self.open.get(name).is_some_and(|test| test.verdict.is_none());
+        let is_running = self.open.get(name).is_some_and(|test| test.result.is_none());
         let begins = match verb {
             // Go begins a test only while no other runs.
             "RUN" => {
@@ -218,16 +218,16 @@ impl VerboseReader {
 
     /// Returns whether the line is the result of an open test, or of its subtest.
     fn read_result(&mut self, line: &str, events: &mut Vec<TestEvent>) -> bool {
-        let Some((verdict, name)) = result_in(line) else { return false };
+        let Some((result, name)) = result_in(line) else { return false };
         let Some(test) = self.open.get_mut(top_level_of(name)) else { return false };
         if name.contains('/') {
-            if verdict == Verdict::Fail && is_within(name, &test.culprit) {
+            if result == TestResult::Fail && is_within(name, &test.culprit) {
                 name.clone_into(&mut test.culprit);
             }
             return true;
         }
 
-        if test.verdict.replace(verdict).is_none() {
+        if test.result.replace(result).is_none() {
             events.push(TestEvent::End { test: name.into() });
         }
         name.clone_into(&mut test.culprit);
@@ -257,11 +257,11 @@ impl VerboseReader {
 
     fn report_results(&mut self, events: &mut Vec<TestEvent>) {
         self.latest = None;
-        for (test, ended) in self.open.extract_if(.., |_, test| test.verdict.is_some()) {
-            self.has_failure |= ended.verdict == Some(Verdict::Fail);
-            events.push(match ended.verdict {
-                Some(Verdict::Pass) => TestEvent::Passed { test },
-                Some(Verdict::Skip) => TestEvent::Skipped { test },
+        for (test, ended) in self.open.extract_if(.., |_, test| test.result.is_some()) {
+            self.has_failure |= ended.result == Some(TestResult::Fail);
+            events.push(match ended.result {
+                Some(TestResult::Pass) => TestEvent::Passed { test },
+                Some(TestResult::Skip) => TestEvent::Skipped { test },
                 _ => ended.into_failure(test),
             });
         }
@@ -295,9 +295,22 @@ impl OpenTest {
     }
 }
 
-/// Returns the failed test in a line of the ordinary output without its indentation.
-pub(super) fn failure_in(line: &str) -> Option<String> {
-    result_in(line).filter(|(verdict, _)| *verdict == Verdict::Fail).map(|(_, name)| name.into())
+/// Reads a line of the ordinary output, without its indentation.
+pub(super) fn mention_in(line: &str) -> Option<Mention> {
+    if let Some((TestResult::Fail, test)) = result_in(line) {
+        return Some(Mention::FailedTest(test.into()));
+    }
+
+    let passes = match line {
+        // Go gives no number. Its warning cancels the `PASS` that follows.
+        "testing: warning: no tests to run" => -1,
+        // In an image `go test` itself runs, and may print only one line for each package.
+        _ if line.starts_with("ok  \t") => i64::from(!line.ends_with("[no tests to run]")),
+        _ if line.ends_with("[no test files]") => 0,
+        _ if line.ends_with("PASS") => 1,
+        _ => return None,
+    };
+    Some(Mention::Passes(passes))
 }
 
 /// Returns the verb and the name in a line such as `=== RUN   TestA`. Output that lacks a newline may precede them.
@@ -306,13 +319,13 @@ fn progress_in(line: &str) -> Option<(&str, &str)> {
     matches!(verb, "RUN" | "PAUSE" | "CONT" | "NAME").then_some((verb, name.trim_start()))
 }
 
-fn result_in(line: &str) -> Option<(Verdict, &str)> {
-    let (verdict, rest) = line.rsplit_once("--- ")?.1.split_once(": ")?;
+fn result_in(line: &str) -> Option<(TestResult, &str)> {
+    let (result, rest) = line.rsplit_once("--- ")?.1.split_once(": ")?;
     let (name, _seconds) = rest.strip_suffix("s)")?.rsplit_once(" (")?;
-    match verdict {
-        "PASS" => Some((Verdict::Pass, name)),
-        "SKIP" => Some((Verdict::Skip, name)),
-        "FAIL" => Some((Verdict::Fail, name)),
+    match result {
+        "PASS" => Some((TestResult::Pass, name)),
+        "SKIP" => Some((TestResult::Skip, name)),
+        "FAIL" => Some((TestResult::Fail, name)),
         _ => None,
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sim_linux::supervision::watch::EVENTS_FILE;
 use tempfile::TempDir;
 
-use super::report::Reader;
+use super::report::{Mention, Reader};
 use crate::exec::outcome::Ending;
 
 pub(crate) const NO_TEST: &str = "no test has run, so nothing was checked";
@@ -161,13 +161,9 @@ pub(crate) trait Runner: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the amount that a line of its ordinary output adds to the number of tests that have passed, if it is a summary.
-    fn tests_in(&self, _line: &str) -> Option<i64> {
-        None
-    }
-
-    /// Returns the name of the failed test, or the place of the failed assertion, that a line of its ordinary output has.
-    fn failure_in(&self, _line: &str) -> Option<String> {
+    /// Reads a line of its ordinary output, without its indentation. With that, `exec` refuses a pass without a test, and keeps a
+    /// failure while it shrinks.
+    fn mention_in(&self, _line: &str) -> Option<Mention> {
         None
     }
 

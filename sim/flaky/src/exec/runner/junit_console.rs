@@ -5,7 +5,7 @@ use sim_linux::supervision::watch::SUPPORT_DIRECTORY;
 use super::{
     flags::without_flags,
     interface::{Abilities, Instrumentation, Invocation, Order, Runner, Selection, Tests},
-    report::{Reader, Stream, TestEvent},
+    report::{Mention, Reader, Stream, TestEvent},
     tool::OutputEnd,
 };
 use crate::exec::outcome::Ending;
@@ -40,9 +40,9 @@ impl Runner for JunitConsole {
         "JUnit"
     }
 
-    fn failure_in(&self, line: &str) -> Option<String> {
+    fn mention_in(&self, line: &str) -> Option<Mention> {
         // The summary has the source of each failed test, at the start of a line.
-        method_in(line)
+        method_in(line).map(Mention::FailedTest)
     }
 
     fn abilities(&self, _: &Invocation) -> Abilities {

@@ -32,14 +32,14 @@ pub struct JunitFiles {
 }
 
 /// An element `testcase` that has not ended.
-struct Case {
+struct TestCase {
     name: String,
     depth: usize,
     is_skipped: bool,
-    failure: Option<Failure>,
+    failure: Option<FailureElement>,
 }
 
-struct Failure {
+struct FailureElement {
     headline: String,
     text: FailureText,
     /// The depth of its element, until that ends.
@@ -60,7 +60,7 @@ impl JunitFiles {
 
         let mut depth = 0;
         let mut has_suite = false;
-        let mut case: Option<Case> = None;
+        let mut case: Option<TestCase> = None;
         loop {
             match reader.read_event().map_err(|error| excerpt(error.to_string().as_bytes()))? {
                 Event::Start(element) => {
@@ -70,14 +70,14 @@ impl JunitFiles {
                     }
                     match (&mut case, element.local_name().into_inner()) {
                         (Some(case), _) => case.enter(&element, depth),
-                        (None, "testcase") => case = Some(Case::new(&element, depth)),
+                        (None, "testcase") => case = Some(TestCase::new(&element, depth)),
                         (None, name) => has_suite |= matches!(name, "testsuite" | "testsuites"),
                     }
                 }
                 Event::End(_) => {
                     if let Some(ended) = case.take_if(|case| case.depth == depth) {
                         events.push(self.result_of(ended)?);
-                    } else if let Some(failure) = case.as_mut().and_then(Case::open_failure) {
+                    } else if let Some(failure) = case.as_mut().and_then(TestCase::open_failure) {
                         failure.depth.take_if(|start| *start == depth);
                     }
                     depth = depth.saturating_sub(1);
@@ -86,7 +86,7 @@ impl JunitFiles {
                 Event::Eof if !has_suite => return Err("it has no element `testsuite`".into()),
                 Event::Eof => return Ok(()),
                 other => {
-                    if let Some(failure) = case.as_mut().and_then(Case::open_failure) {
+                    if let Some(failure) = case.as_mut().and_then(TestCase::open_failure) {
                         failure.push(&other);
                     }
                 }
@@ -94,7 +94,7 @@ impl JunitFiles {
         }
     }
 
-    fn result_of(&mut self, case: Case) -> Result<TestEvent, String> {
+    fn result_of(&mut self, case: TestCase) -> Result<TestEvent, String> {
         self.tests += 1;
         if self.tests > MAX_TESTS {
             return Err(format!("the run has more than {MAX_TESTS} tests"));
@@ -112,7 +112,7 @@ impl JunitFiles {
     }
 }
 
-impl Case {
+impl TestCase {
     fn new(element: &BytesStart<'_>, depth: usize) -> Self {
         let class = attribute(element, "classname");
         let name = attribute(element, "name");
@@ -132,16 +132,16 @@ impl Case {
         if self.failure.is_none() && FAILURES.contains(&name) {
             let headline = attribute(element, "message");
             self.failure =
-                Some(Failure { headline, text: FailureText::default(), depth: Some(depth) });
+                Some(FailureElement { headline, text: FailureText::default(), depth: Some(depth) });
         }
     }
 
-    fn open_failure(&mut self) -> Option<&mut Failure> {
+    fn open_failure(&mut self) -> Option<&mut FailureElement> {
         self.failure.as_mut().filter(|failure| failure.depth.is_some())
     }
 }
 
-impl Failure {
+impl FailureElement {
     fn push(&mut self, event: &Event<'_>) {
         match event {
             Event::Text(text) => self.text.push(&text.xml10_content()),

@@ -12,7 +12,7 @@ use super::{
         Abilities, Instrumentation, Invocation, Order, Selection, Tests, Variable, number_of,
         words_of,
     },
-    report::{Reader, Stream, TestEvent},
+    report::{Mention, Reader, Stream, TestEvent},
     rust_panic::failure_of,
     tool::{MIN_SIDE_BY_SIDE, OutputEnd, is_flag},
 };
@@ -47,21 +47,24 @@ const REPLACED_VARIABLES: [&str; 2] = ["RUST_TEST_NOCAPTURE", "RUST_TEST_SHUFFLE
 const TEST_FAILED: u8 = 101;
 const THREADS_VARIABLE: &str = "RUST_TEST_THREADS";
 
-/// Returns the number of passed tests in a line of the ordinary output, if that is a summary.
-pub(super) fn tests_in(line: &str) -> Option<i64> {
+/// Reads a line of the ordinary output.
+pub(super) fn mention_in(line: &str) -> Option<Mention> {
     match words_of(line)[..] {
-        ["test", "result:", _, passed, "passed", ..] => number_of(passed),
-        [_, "test" | "tests", _, "benchmark" | "benchmarks"] => Some(0),
-        _ => None,
+        ["test", "result:", _, passed, "passed", ..] => number_of(passed).map(Mention::Passes),
+        [_, "test" | "tests", _, "benchmark" | "benchmarks"] => Some(Mention::Passes(0)),
+        _ => failure_in(line),
     }
 }
 
-/// Returns the failed test, or the place of the panic, in a line of the ordinary output.
-pub(super) fn failure_in(line: &str) -> Option<String> {
-    let test = || line.strip_prefix("test ")?.strip_suffix(" ... FAILED");
-    let quiet_test = || line.strip_suffix(" --- FAILED");
-    let place = || line.split_once(" panicked at ")?.1.strip_suffix(':');
-    test().or_else(quiet_test).or_else(place).map(String::from)
+/// Returns the failed test, or the place of the panic, in such a line.
+pub(super) fn failure_in(line: &str) -> Option<Mention> {
+    let test = line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"));
+    if let Some(test) = test.or_else(|| line.strip_suffix(" --- FAILED")) {
+        return Some(Mention::FailedTest(test.into()));
+    }
+
+    let place = line.split_once(" panicked at ")?.1.strip_suffix(':')?;
+    Some(Mention::Assertion(place.into()))
 }
 
 pub(super) fn abilities(invocation: &Invocation) -> Abilities {
@@ -256,7 +259,7 @@ impl Reader for EventReader {
 }
 
 #[derive(Deserialize)]
-struct Record {
+struct JsonEvent {
     name: String,
     event: String,
     /// The captured output of a failed test, with its panics.
@@ -269,7 +272,7 @@ struct Record {
 /// Returns the event at the end of a line.
 pub(super) fn event_in(line: &str) -> Option<TestEvent> {
     let text = &line[line.rfind(EVENT_START)?..];
-    let Record { name: test, event, stdout, message } =
+    let JsonEvent { name: test, event, stdout, message } =
         serde_json::from_str(text).ok().or_else(|| damaged_record(text))?;
 
     match event.as_str() {
@@ -282,14 +285,14 @@ pub(super) fn event_in(line: &str) -> Option<TestEvent> {
 }
 
 /// Reads a record that has lost the middle of its output, perhaps within an escape. The panic is at the end of that.
-fn damaged_record(text: &str) -> Option<Record> {
+fn damaged_record(text: &str) -> Option<JsonEvent> {
     let (head, output) = text.split_once(OUTPUT_START)?;
-    let record: Record = serde_json::from_str(&format!("{head} }}")).ok()?;
+    let record: JsonEvent = serde_json::from_str(&format!("{head} }}")).ok()?;
 
     let output = output.strip_suffix("\" }").unwrap_or(output);
     let unescape = |piece: &str| piece.replace("\\n", "\n").replace("\\\"", "\"");
     let stdout = Vec::from_iter(output.split("\\\\").map(unescape)).join("\\");
-    Some(Record { stdout, ..record })
+    Some(JsonEvent { stdout, ..record })
 }
 
 #[cfg(test)]
@@ -340,12 +343,15 @@ mod tests {
     #[test]
     fn ordinary_output_names_the_failure() {
         for (line, failure) in [
-            ("test pool::a ... FAILED", Some("pool::a")),
-            ("pool::a --- FAILED", Some("pool::a")),
-            ("thread 'a' (1002) panicked at src/a.rs:3:5:", Some("src/a.rs:3:5")),
+            ("test pool::a ... FAILED", Some(Mention::FailedTest("pool::a".into()))),
+            ("pool::a --- FAILED", Some(Mention::FailedTest("pool::a".into()))),
+            (
+                "thread 'a' (1002) panicked at src/a.rs:3:5:",
+                Some(Mention::Assertion("src/a.rs:3:5".into())),
+            ),
             ("test result: FAILED. 1 passed; 1 failed", None),
         ] {
-            assert_eq!(failure_in(line).as_deref(), failure, "{line}");
+            assert_eq!(failure_in(line), failure, "{line}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The test runners that are known by their commands.
 //!
-//! A runner is one implementation of [`Runner`], in one file, and one row of the [`registry`]. `docs/design/recipes.md` has the steps.
+//! A runner is one implementation of [`Runner`], in one module of this list, and one row of the [`registry`]. `docs/design/recipes.md` has the steps.
 //!
 //! | Runner | Runs |
 //! | --- | --- |

@@ -21,7 +21,7 @@ use super::{
     cargo::subcommand,
     cargo_target::uses_libtest,
     driver::{
-        DriverCall, Report, Table, {self},
+        DriverCall, OutputForm, Table, {self},
     },
     flags::without_flags,
     hook::{Mode, RUNNER_VARIABLES, Recording},
@@ -30,7 +30,8 @@ use super::{
         TestProgram, number_of, words_of,
     },
     libtest,
-    nextest_options::Options,
+    nextest_options::NextestOptions,
+    report::Mention,
     tool::{bounded_message, build_failure, run_tool},
 };
 use crate::exec::outcome::Ending;
@@ -92,7 +93,7 @@ struct FilterMatch {
 pub(super) fn matches(name: &str, arguments: &[String]) -> bool {
     matches!(name, "cargo" | "cargo-nextest")
         && subcommand(arguments, &["nextest"])
-            .is_some_and(|position| Options::of(&arguments[position + 1..]).is_some())
+            .is_some_and(|position| NextestOptions::of(&arguments[position + 1..]).is_some())
 }
 
 impl Runner for Nextest {
@@ -110,15 +111,14 @@ impl Runner for Nextest {
         Ok(Some(build))
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        match words_of(line)[..] {
-            [count, "tests", "run"] => number_of(count),
-            _ => None,
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        if let [count, "tests", "run"] = words_of(line)[..] {
+            return number_of(count).map(Mention::Passes);
         }
-    }
 
-    fn failure_in(&self, line: &str) -> Option<String> {
-        failed_test_in(line).map(String::from).or_else(|| libtest::failure_in(line))
+        // The summary of a process would count its test twice.
+        let of_process = || libtest::failure_in(line);
+        failed_test_in(line).map(|test| Mention::FailedTest(test.into())).or_else(of_process)
     }
 
     fn exit_code(&self, ending: &Ending) -> u8 {
@@ -137,7 +137,7 @@ impl Runner for Nextest {
     ) -> Option<Instrumentation> {
         let mut call = DriverCall::of(invocation)?;
         if self.libtest_programs.get()?.contains(&call.program) {
-            call.report = Report::Events;
+            call.report = OutputForm::Events;
         }
         Some(call.instrument(invocation, selection))
     }
@@ -150,7 +150,7 @@ fn build(
 ) -> Result<(Build, BTreeSet<String>), String> {
     let position = subcommand(&invocation.arguments, &["nextest"]).expect("it is nextest");
     let (head, rest) = invocation.arguments.split_at(position + 1);
-    let options = Options::of(rest).expect("it is `cargo nextest run`");
+    let options = NextestOptions::of(rest).expect("it is `cargo nextest run`");
     options.check()?;
 
     remark(
@@ -192,7 +192,7 @@ fn build(
             program: name.clone(),
             table: String::new(),
             is_side_by_side,
-            report: Report::Nextest,
+            report: OutputForm::Nextest,
             tests,
         };
         let mut program = driver_of(&listed, call, &listings, &test_calls)?;
@@ -209,7 +209,7 @@ fn build(
 fn record_tests(
     program: &str,
     head: &[String],
-    options: &Options,
+    options: &NextestOptions,
     failures: &mut Vec<String>,
 ) -> Result<Vec<TestProgram>, String> {
     let Some(configuration) = options.configuration_for_recording() else { return Ok(Vec::new()) };

@@ -58,14 +58,14 @@ const MAX_CONFIGURATION_MEBIBYTES: u64 = 16;
 /// The length of a chain of profiles that inherit from each other.
 const MAX_PROFILES: usize = 64;
 
-pub(super) struct Options {
+pub(super) struct NextestOptions {
     /// The arguments that choose the tests.
     pub(super) for_list: Vec<String>,
     /// The name and the value of each flag. That of a switch is empty, or an unrelated word.
     flags: Vec<(String, String)>,
 }
 
-impl Options {
+impl NextestOptions {
     /// Reads the arguments after `nextest`, if their subcommand is `run`.
     pub(super) fn of(arguments: &[String]) -> Option<Self> {
         let is_value = |index: usize| index > 0 && COMMON_FLAGS.contains(&&*arguments[index - 1]);
@@ -204,8 +204,8 @@ fn split_flag(word: &str) -> (&str, Option<&str>) {
 mod tests {
     use super::*;
 
-    fn options(arguments: &str) -> Option<Options> {
-        Options::of(&Vec::from_iter(arguments.split(' ').map(String::from)))
+    fn options(arguments: &str) -> Option<NextestOptions> {
+        NextestOptions::of(&Vec::from_iter(arguments.split(' ').map(String::from)))
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::{
         words_of,
     },
     python, python_bytecode,
+    report::Mention,
 };
 use crate::exec::outcome::Ending;
 
@@ -72,23 +73,19 @@ impl Runner for Pytest {
         python::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
+    fn mention_in(&self, line: &str) -> Option<Mention> {
         let words = words_of(line);
         let has = |outcomes: &[&str]| words.iter().any(|word| outcomes.contains(word));
-        number_of(words.first()?).filter(|_| has(&["in"]))?;
-
-        if has(&["passed", "xfailed", "xpassed"]) {
-            Some(1)
-        } else {
-            has(&["collected", "skipped"]).then_some(0)
+        if number_of(words.first()?).is_some() && has(&["in"]) {
+            let has_passed = has(&["passed", "xfailed", "xpassed"]);
+            let is_summary = has_passed || has(&["collected", "skipped"]);
+            return is_summary.then_some(Mention::Passes(has_passed.into()));
         }
-    }
 
-    fn failure_in(&self, line: &str) -> Option<String> {
         // The summary has `FAILED test_a.py::test_b - message`. An `ERROR` without a test is one of the collection.
         if let Some(rest) = line.strip_prefix("FAILED ").or_else(|| line.strip_prefix("ERROR ")) {
             let test = rest.split(" - ").next()?;
-            return test.contains("::").then(|| test.into());
+            return test.contains("::").then(|| Mention::FailedTest(test.into()));
         }
 
         // A traceback ends with `test_a.py:12: AssertionError`.
@@ -96,7 +93,7 @@ impl Runner for Pytest {
         let (path, number) = place.rsplit_once(':')?;
         let is_place = path.ends_with(".py") && number_of(number).is_some();
         let is_failure = !exception.contains(' ') && exception != "KeyboardInterrupt";
-        (is_place && is_failure).then(|| place.into())
+        (is_place && is_failure).then(|| Mention::Assertion(place.into()))
     }
 
     fn obstacle(&self, ending: &Ending) -> Option<&'static str> {
@@ -138,14 +135,20 @@ mod tests {
     #[test]
     fn failure_is_a_test_or_the_end_of_a_traceback() {
         for (line, failure) in [
-            ("FAILED test_a.py::test_b[1] - assert 3 == 4", Some("test_a.py::test_b[1]")),
-            ("ERROR test_a.py::test_b", Some("test_a.py::test_b")),
-            ("tests/test_a.py:12: AssertionError", Some("tests/test_a.py:12")),
+            (
+                "FAILED test_a.py::test_b[1] - assert 3 == 4",
+                Some(Mention::FailedTest("test_a.py::test_b[1]".into())),
+            ),
+            ("ERROR test_a.py::test_b", Some(Mention::FailedTest("test_a.py::test_b".into()))),
+            (
+                "tests/test_a.py:12: AssertionError",
+                Some(Mention::Assertion("tests/test_a.py:12".into())),
+            ),
             ("ERROR test_a.py - ImportError: a::b", None),
             ("test_a.py:1: in <module>", None),
             ("test_a.py:3: DeprecationWarning: old", None),
         ] {
-            assert_eq!(Pytest.failure_in(line).as_deref(), failure, "{line}");
+            assert_eq!(Pytest.mention_in(line), failure, "{line}");
         }
     }
 

@@ -77,6 +77,16 @@ impl TestEvent {
     }
 }
 
+/// What a line of a runner's ordinary output shows. `exec` leaves that output as it is, and so has no events.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Mention {
+    /// A summary, which adds this to the number of passed tests.
+    Passes(i64),
+    FailedTest(String),
+    /// The place of a failed assertion.
+    Assertion(String),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Stream {
     Stdout,

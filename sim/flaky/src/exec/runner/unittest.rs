@@ -7,6 +7,7 @@ use super::{
         Abilities, Instrumentation, Invocation, NO_TEST, Runner, Selection, number_of, words_of,
     },
     pytest, python,
+    report::Mention,
 };
 use crate::exec::outcome::Ending;
 
@@ -48,20 +49,17 @@ impl Runner for Unittest {
         python::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        match words_of(line)[..] {
-            ["Ran", ran, "test" | "tests", "in", _] => number_of(ran),
-            _ => None,
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        if let ["Ran", ran, "test" | "tests", "in", _] = words_of(line)[..] {
+            return number_of(ran).map(Mention::Passes);
         }
-    }
 
-    fn failure_in(&self, line: &str) -> Option<String> {
         // The parameters of a subtest follow `FAIL: test_b (test_a.Case.test_b)`.
         let rest = line.strip_prefix("FAIL: ").or_else(|| line.strip_prefix("ERROR: "))?;
         let mut words = rest.split(' ');
         let method = words.next()?;
         let class = words.next().filter(|word| word.starts_with('(') && word.ends_with(')'))?;
-        Some(format!("{method} {class}"))
+        Some(Mention::FailedTest(format!("{method} {class}")))
     }
 
     fn obstacle(&self, ending: &Ending) -> Option<&'static str> {

@@ -9,8 +9,9 @@ use sim_linux::supervision::watch::SUPPORT_DIRECTORY;
 use super::common::{
     plug_in, {self},
 };
-use crate::exec::runner::interface::{
-    Abilities, Instrumentation, Invocation, Runner, Selection, Tests,
+use crate::exec::runner::{
+    interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests},
+    report::Mention,
 };
 
 const PLUG_INS: [(&str, &str); 3] = [
@@ -141,12 +142,8 @@ impl Runner for Builtin {
         common::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        common::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        common::mention_in(line, &[failure_in])
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {

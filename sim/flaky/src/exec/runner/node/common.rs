@@ -6,7 +6,7 @@ use sim_linux::supervision::watch::SUPPORT_DIRECTORY;
 
 use crate::exec::runner::{
     interface::{Abilities, Instrumentation, Invocation, number_of, words_of},
-    report::PlugInReader,
+    report::{Mention, PlugInReader},
 };
 
 /// The options of a runner that would hide or fake a result, or that collide with ours.
@@ -121,8 +121,17 @@ pub(super) fn variables() -> Vec<(&'static str, String)> {
     vec![("npm_config_update_notifier", "false".into())]
 }
 
+/// Reads a line of the ordinary output. Each of `failure_readers` knows the failed tests in that of one runner.
+pub(super) fn mention_in(
+    line: &str,
+    failure_readers: &[fn(&str) -> Option<String>],
+) -> Option<Mention> {
+    let failure = || failure_readers.iter().find_map(|read| read(line)).map(Mention::FailedTest);
+    passes_in(line).map(Mention::Passes).or_else(failure)
+}
+
 /// Reads the summary of any of the runners, since each can have a reporter that imitates another.
-pub(super) fn tests_in(line: &str) -> Option<i64> {
+fn passes_in(line: &str) -> Option<i64> {
     let words = words_of(line);
 
     // These are the summaries of Node's own runner and of TAP, of Mocha, and of Jest and Vitest.

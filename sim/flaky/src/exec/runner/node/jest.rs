@@ -7,8 +7,9 @@ use serde_json::json;
 use super::common::{
     Unwanted, has_option, plug_in, start_of, {self},
 };
-use crate::exec::runner::interface::{
-    Abilities, Instrumentation, Invocation, Runner, Selection, Tests,
+use crate::exec::runner::{
+    interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests},
+    report::Mention,
 };
 
 const PLUG_INS: [(&str, &str); 3] = [
@@ -54,12 +55,8 @@ impl Runner for Jest {
         common::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        common::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        common::mention_in(line, &[failure_in])
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {

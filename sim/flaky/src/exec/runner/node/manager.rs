@@ -1,7 +1,7 @@
 //! A package manager whose runner is not known. Its command counts as one test.
 
 use super::{builtin, common, jest, mocha, vitest};
-use crate::exec::runner::interface::Runner;
+use crate::exec::runner::{interface::Runner, report::Mention};
 
 pub(in crate::exec::runner) struct Manager;
 
@@ -18,14 +18,10 @@ impl Runner for Manager {
         common::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        common::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        let readers =
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        let failure_readers =
             [builtin::failure_in, jest::failure_in, mocha::failure_in, vitest::failure_in];
-        readers.iter().find_map(|failure_in| failure_in(line))
+        common::mention_in(line, &failure_readers)
     }
 }
 
@@ -47,7 +43,8 @@ mod tests {
             ("FAIL  a.test.js > sum > adds", Some("a.test.js > sum > adds")),
             ("FAIL  a.test.js (5.1 s)", None),
         ] {
-            assert_eq!(Manager.failure_in(line).as_deref(), failure, "{line}");
+            let expected = failure.map(|test| Mention::FailedTest(test.into()));
+            assert_eq!(Manager.mention_in(line), expected, "{line}");
         }
     }
 }

@@ -5,8 +5,9 @@
 use super::common::{
     Unwanted, plug_in, start_of, {self},
 };
-use crate::exec::runner::interface::{
-    Abilities, Instrumentation, Invocation, Runner, Selection, number_of,
+use crate::exec::runner::{
+    interface::{Abilities, Instrumentation, Invocation, Runner, Selection, number_of},
+    report::Mention,
 };
 
 const PLUG_INS: [(&str, &str); 1] = [("mocha.cjs", include_str!("mocha.cjs"))];
@@ -41,12 +42,8 @@ impl Runner for Mocha {
         common::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        common::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        common::mention_in(line, &[failure_in])
     }
 
     fn abilities(&self, _invocation: &Invocation) -> Abilities {

@@ -35,7 +35,7 @@ const HARMLESS: [&str; 8] =
     ["--if-present", "--no", "--no-install", "--quiet", "--silent", "--yes", "-s", "-y"];
 const TOOLS: &str = "node_modules/.bin";
 
-struct Package<'a> {
+struct NodePackage<'a> {
     directory: &'a Path,
     manifest: Value,
     examined: usize,
@@ -58,7 +58,7 @@ fn unwrap_in(
     command: &[String],
     remarks: Remarks<'_>,
 ) -> Result<Option<Vec<Unwrapped>>, String> {
-    let mut package = Package::read(directory);
+    let mut package = NodePackage::read(directory);
     let mut steps = package.steps_of(command);
 
     if let Some(Steps { build, .. }) = steps.as_ref().filter(|steps| !steps.build.is_empty()) {
@@ -83,7 +83,7 @@ fn unwrap_in(
 }
 
 pub(in crate::exec::runner) fn project_command(directory: &Path) -> Option<Vec<String>> {
-    let package = Package::read(directory);
+    let package = NodePackage::read(directory);
     let words = |words: [&str; 2]| Some(words.map(String::from).to_vec());
     let has = |name: &str| directory.join(name).exists();
 
@@ -143,7 +143,7 @@ fn without_separator(words: &[String]) -> &[String] {
     }
 }
 
-impl<'a> Package<'a> {
+impl<'a> NodePackage<'a> {
     /// A manifest that cannot be read has no scripts. The package manager then runs, and reports the cause.
     fn read(directory: &'a Path) -> Self {
         let path = directory.join("package.json");

@@ -3,7 +3,10 @@
 use super::common::{
     Unwanted, plug_in, start_of, {self},
 };
-use crate::exec::runner::interface::{Abilities, Instrumentation, Invocation, Runner, Selection};
+use crate::exec::runner::{
+    interface::{Abilities, Instrumentation, Invocation, Runner, Selection},
+    report::Mention,
+};
 
 const PLUG_INS: [(&str, &str); 2] = [
     ("vitest.mjs", include_str!("vitest.mjs")),
@@ -48,12 +51,8 @@ impl Runner for Vitest {
         common::variables()
     }
 
-    fn tests_in(&self, line: &str) -> Option<i64> {
-        common::tests_in(line)
-    }
-
-    fn failure_in(&self, line: &str) -> Option<String> {
-        failure_in(line)
+    fn mention_in(&self, line: &str) -> Option<Mention> {
+        common::mention_in(line, &[failure_in])
     }
 
     fn abilities(&self, invocation: &Invocation) -> Abilities {
