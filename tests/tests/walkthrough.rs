@@ -537,7 +537,6 @@ const NOT_RUN: &[&str] = &[
     // They take minutes, or need a build of their own.
     "cargo async-bench",
     "cargo build --release -p kv",
-    "cargo run --release -p mutants",
     "cargo sim bugs --only 30,62",
     "cargo sim cost",
     "cargo sim-long --mix 100 --fresh",

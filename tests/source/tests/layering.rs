@@ -88,7 +88,7 @@ const LAYERS: [(&str, &str, &str); 15] = [
     ("sim/linux/src", "syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 20] = [
+const PACKAGES: [&str; 19] = [
     "kv/src",
     "sim/store/src",
     "sim/harness/src",
@@ -100,7 +100,6 @@ const PACKAGES: [&str; 20] = [
     "sim/history/src",
     "sim/image/src",
     "sim/linux/src",
-    "sim/mutants/src",
     "sim/examples/raft/src",
     "sim/store/redis-model/src",
     "sim/examples/async/src",
@@ -325,7 +324,7 @@ fn kv_modules_import_only_allowed_modules() {
 
 #[test]
 fn harness_and_tools_do_not_import_what_they_test() {
-    for dir in ["sim/harness", "sim/store/planted", "sim/mutants"] {
+    for dir in ["sim/harness", "sim/store/planted"] {
         let manifest = fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap();
         let depends =
             |name: &&str| manifest.lines().any(|line| line.starts_with(&format!("{name}.")));

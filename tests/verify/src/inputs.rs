@@ -22,7 +22,6 @@ const READS: &[(&str, &[&str])] = &[
     ("sim/harness/examples/raft.rs", &["sim/harness/tests/raft_bugs/textbook"]),
     ("sim/harness/src", &["sim/harness/examples/async"]),
     ("sim/harness/tests/main.rs", &["sim/harness/examples"]),
-    ("sim/mutants/src", &["kv/src", "sim/mutants/survivors.txt"]),
     ("sim/store/planted/src", &["tests/src/cargo.rs"]),
     (
         "sim/programs/src",

@@ -14,7 +14,7 @@ mod process;
 mod programs;
 mod report;
 mod search;
-pub mod tree;
+mod tree;
 mod witness;
 
 pub use self::cli::Options;

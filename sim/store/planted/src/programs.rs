@@ -15,7 +15,7 @@ use crate::{
     combine::Combined,
     engine::Engine,
     patch::Bug,
-    tree::{self, Build, Planted},
+    tree::{self, Build, VARIABLE},
 };
 
 /// An executable that an engine runs.
@@ -113,6 +113,8 @@ impl Programs {
     /// Returns a command that runs a program with one bug enabled, or with none. The program must have been built.
     pub fn command(&self, program: Program, bug: Option<&Bug>) -> Command {
         let number = bug.map_or(0, |bug| self.numbers[&bug.id]);
-        Planted { tree: &self.tree, number }.program(&self.paths[&program])
+        let mut command = Command::new(&self.paths[&program]);
+        command.env(VARIABLE, number.to_string());
+        command
     }
 }

@@ -2,43 +2,21 @@
 
 use std::{
     fs,
-    hash::{DefaultHasher, Hash as _, Hasher as _},
     path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, Result, ensure};
 
-pub use crate::diff::COPIED;
+use crate::diff::COPIED;
 
 /// The environment variable with the number of the enabled bug.
 pub const VARIABLE: &str = "PLANTED";
 
-/// Builds dominate the run time. These settings cut them to a third, and make the binaries a quarter slower. Loom tests
-/// run for minutes, so they keep the normal profile.
-const FAST_BUILD: [&str; 3] =
-    ["profile.release.opt-level=1", "profile.release.debug=0", "profile.release.lto='off'"];
-
 /// The directory of the patches, which are not part of the build.
 pub const PATCHES: &str = "sim/store/bugs";
-/// Copied paths that affect no build, and are excluded from the digest.
-const NOT_BUILT: [&str; 2] = [PATCHES, "sim/mutants/survivors.txt"];
-
-/// Compiler flags for the simulation and the models.
-pub const MADSIM: &str = "target.'cfg(all())'.rustflags=['--cfg','madsim','--cap-lints','allow']";
-/// Compiler flags for the loom tests.
-pub const LOOM: &str = "target.'cfg(all())'.rustflags=['--cfg','loom','--cap-lints','allow']";
-const CODEGEN_UNITS: [&str; 3] = [
-    "profile.release.package.kv.codegen-units=64",
-    "profile.release.package.harness.codegen-units=64",
-    "profile.release.package.sim.codegen-units=64",
-];
 
 /// Returns the root of the workspace, which has this package under `sim`.
-///
-/// # Errors
-///
-/// The package was moved.
 pub fn root() -> Result<PathBuf> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = package.ancestors().nth(3).context("the package is not in a workspace")?;
@@ -47,10 +25,6 @@ pub fn root() -> Result<PathBuf> {
 }
 
 /// Syncs `tree` with the workspace, overriding the files in `changed`, given as (relative path, contents).
-///
-/// # Errors
-///
-/// A file cannot be read or written.
 pub fn lay(root: &Path, tree: &Path, changed: &[(String, String)]) -> Result<()> {
     for name in COPIED {
         remove_gone(root, tree, Path::new(name), changed)?;
@@ -109,52 +83,15 @@ fn write_if_new(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::write(path, bytes).with_context(|| path.display().to_string())
 }
 
-/// A source tree and its enabled bug.
-#[derive(Clone, Copy, Debug)]
-pub struct Planted<'a> {
-    /// The root of the tree.
-    pub tree: &'a Path,
-    /// The bug's number in the shared tree. 0 if no bug is enabled.
-    pub number: u32,
-}
-
-impl Planted<'_> {
-    /// Returns a command that runs a binary built in the tree, with the bug enabled.
-    pub fn program(self, program: &Path) -> Command {
-        self.with_bug(Command::new(program))
-    }
-
-    /// Returns a cargo command for the tree with the bug enabled, and the directory of its binaries.
-    pub fn cargo(self, subcommand: &str, flags: &str, dir: &str) -> (Command, PathBuf) {
-        let (command, built) = cargo(self.tree, subcommand, flags, dir);
-        (self.with_bug(command), built)
-    }
-
-    fn with_bug(self, mut command: Command) -> Command {
-        command.env(VARIABLE, self.number.to_string());
-        command
-    }
-}
-
-/// Returns a cargo command for the tree, and the directory of its binaries, which is separate from the developer's own.
-pub fn cargo(tree: &Path, subcommand: &str, flags: &str, dir: &str) -> (Command, PathBuf) {
-    let target = tree.join("..").join(dir);
-    let mut command = cargo_into(tree, subcommand, flags, &target);
-    if flags == MADSIM {
-        command.args(FAST_BUILD.iter().flat_map(|setting| ["--config", setting]));
-    }
-    (command, target.join("release"))
-}
-
 /// The settings and the build directory of a developer's command.
-pub(crate) struct Build {
+pub struct Build {
     args: &'static [&'static str],
     dir: &'static str,
 }
 
 impl Build {
     /// As for `cargo sim`.
-    pub(crate) const SIMULATION: Self = Self {
+    pub const SIMULATION: Self = Self {
         args: &["--profile=bench", "--config=target.'cfg(all())'.rustflags=['--cfg','madsim']"],
         dir: "target/sim",
     };
@@ -164,18 +101,21 @@ impl Build {
         dir: "target/sim",
     };
     /// As for `cargo loom`.
-    pub(crate) const LOOM: Self = Self {
+    pub const LOOM: Self = Self {
         args: &["--profile=loom", "--config=target.'cfg(all())'.rustflags=['--cfg','loom']"],
         dir: "target/loom",
     };
     /// As for `cargo test`. A few tests do not repay any optimization.
-    pub(crate) const UNIT: Self =
-        Self { args: &["--config=profile.dev.incremental=true"], dir: "target" };
+    pub const UNIT: Self = Self { args: &["--config=profile.dev.incremental=true"], dir: "target" };
 
     /// Returns a cargo command for a tree. It reuses the dependencies that the developer's command has built, and
     /// replaces none of that command's artifacts.
-    pub(crate) fn cargo(&self, root: &Path, tree: &Path, subcommand: &str) -> Command {
-        let mut command = cargo_in(tree);
+    pub fn cargo(&self, root: &Path, tree: &Path, subcommand: &str) -> Command {
+        let mut command = crate::cargo::cargo();
+        command.current_dir(tree).stdin(Stdio::null());
+        // These would override our flags.
+        command.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
+
         command.arg(subcommand).args(self.args).arg("--target-dir").arg(tree.with_file_name("out"));
         command.env("CARGO_BUILD_BUILD_DIR", root.join(self.dir));
         // Cargo keeps the members' artifacts apart for each wrapper. This one only runs the compiler.
@@ -185,70 +125,10 @@ impl Build {
 }
 
 /// Checks that the store and the simulation compile in a tree, without generating code.
-///
-/// # Errors
-///
-/// They do not compile.
 pub fn check(root: &Path, tree: &Path) -> Result<()> {
     let mut command = Build::LINTS.cargo(root, tree, "check");
     let checked = command.args(["--quiet", "-p", "sim", "--bin", "sim"]).output();
-    succeeds(checked.context("cannot run cargo")?).map(drop)
-}
-
-fn cargo_in(tree: &Path) -> Command {
-    let mut command = crate::cargo::cargo();
-    command.current_dir(tree).stdin(Stdio::null());
-    // These would override our flags.
-    command.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-    command
-}
-
-fn cargo_into(tree: &Path, subcommand: &str, flags: &str, target: &Path) -> Command {
-    let mut command = cargo_in(tree);
-    // Backtraces of the expected failures would take most of the time.
-    command.env("RUST_BACKTRACE", "0");
-    // A patch changes a few lines, so incremental builds with many small codegen units rebuild the least.
-    command.env("CARGO_INCREMENTAL", "1");
-    command.args([subcommand, "--release", "--config", flags]);
-    command.args(CODEGEN_UNITS.iter().flat_map(|units| ["--config", units]));
-    command.arg("--target-dir").arg(target);
-    command
-}
-
-/// Passes through the output of a successful build.
-///
-/// # Errors
-///
-/// The build failed.
-pub fn succeeds(built: Output) -> Result<Output> {
-    let stderr = String::from_utf8_lossy(&built.stderr);
-    ensure!(built.status.success(), "build failed:\n{stderr}");
-    Ok(built)
-}
-
-/// Hashes all sources that are built, including those of this package and of the engines.
-///
-/// # Errors
-///
-/// The tree cannot be read.
-pub fn digest(root: &Path) -> Result<u64> {
-    let mut hasher = DefaultHasher::new();
-    let mut pending: Vec<PathBuf> = COPIED.iter().map(|name| root.join(name)).collect();
-    while let Some(path) = pending.pop() {
-        let name = path.strip_prefix(root)?;
-        if NOT_BUILT.iter().any(|other| name == Path::new(other)) || !path.exists() {
-            continue;
-        }
-        if path.is_dir() {
-            let entries = fs::read_dir(&path).with_context(|| path.display().to_string())?;
-            let mut inside =
-                entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<PathBuf>>>()?;
-            inside.sort();
-            pending.extend(inside);
-        } else {
-            name.hash(&mut hasher);
-            fs::read(&path).with_context(|| path.display().to_string())?.hash(&mut hasher);
-        }
-    }
-    Ok(hasher.finish())
+    let output = checked.context("cannot run cargo")?;
+    ensure!(output.status.success(), "build failed:\n{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
