@@ -1,8 +1,9 @@
-//! All simulation tests except the cost tests, in one binary because each extra binary takes ten seconds to build.
+//! All simulation tests, in one binary because each extra binary takes ten seconds to build.
 
 use std::{fs, path::Path};
 
 mod corner_cases;
+mod costs;
 mod determinism;
 mod edge_cases;
 mod focus;

@@ -50,7 +50,7 @@ fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts)
 /// Compares `counts` with the committed baseline. `tolerance` maps a baseline count to the deviation allowed for random
 /// effects.
 fn assert_matches_baseline(name: &str, counts: &Counts, tolerance: impl Fn(f64) -> f64) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/costs/{name}.txt"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/all/costs/{name}.txt"));
     if std::env::var_os("RENEW_COSTS").is_some() {
         let mut text = String::new();
         for (metric, count) in counts.iter() {
