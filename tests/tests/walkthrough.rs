@@ -468,12 +468,9 @@ const BENCHMARKS: &[Entry] = &[
         .with("--operations 2000", "fewer operations, and reuses the test build"),
     shown("cargo run -p harness --example history_speed")
         .with("--operations 1000 --seeds 1", "fewer operations, and reuses the test build"),
-    shown("cargo sim bench"),
-    shown("cargo run --release -p kv --example bench").with("--quick --out {dir}", DEBUG),
     shown("cargo run --release -p kv --example bench -- redis").with("--quick", DEBUG),
     shown("cargo run --release -p kv --example bench -- valkey").with("--quick", DEBUG),
     shown("cargo run --release -p kv --example bench -- security").with("--quick", DEBUG),
-    shown("cargo run --release -p kv --example bench -- metrics").with("--quick", DEBUG),
     shown("cargo run --release -p kv --example bench -- memory")
         .with("--records 2000 --wait 0 --connections 50", DEBUG),
     shown("cargo run --release -p kv --example bench -- disk recovery").with("--quick", DEBUG),
@@ -488,15 +485,6 @@ const BENCHMARKS: &[Entry] = &[
         .with("--rounds 1 --writes 10", DEBUG),
     shown("cargo run --release -p kv --example bench -- rebalance")
         .with("--trials 1 --keys 2000 --operations 2000 --runs 1 --port {port}", DEBUG),
-    shown("cargo run --release -p kv --example bench -- shard-steps")
-        .with("--records 2000 --turns 2", DEBUG),
-    shown("cargo run --release -p kv --example bench -- failover").with("--seconds 1", DEBUG),
-    shown("cargo run --release -p kv --example bench -- large-values")
-        .with("--values 8 --size 100000 --seconds 1", DEBUG),
-    shown("cargo run --release -p kv --example bench -- log-storm").with("--seconds 1", DEBUG),
-    shown("cargo run --release -p kv --example bench -- hot-slot")
-        .with("--keys 2000 --lacking 2000 --binary {orrery}", DEBUG),
-    shown("cargo run --release -p kv --example bench -- ring").with("--rounds 1", DEBUG),
     shown("cargo run --release -p kv --example bench -- --help").with("", "reuses the test build"),
 ];
 
@@ -538,7 +526,6 @@ const NOT_RUN: &[&str] = &[
     "cargo async-bench",
     "cargo build --release -p kv",
     "cargo sim bugs --only 30,62",
-    "cargo sim cost",
     "cargo sim-long --mix 100 --fresh",
     "cargo verify --coverage --mix",
     // They install a program, or need cargo-fuzz.
@@ -560,13 +547,12 @@ const NOT_RUN: &[&str] = &[
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Benchmarks that need redis-server and redis-benchmark.
-const NEED_REDIS: [&str; 9] = [
+const NEED_REDIS: [&str; 8] = [
     "-- conditional",
     "-- valkey",
     "-- replicated",
     "-- redis",
     "-- security",
-    "-- metrics",
     "-- memory",
     "-- rebalance",
     "-- disk recovery",
@@ -775,7 +761,6 @@ impl Scene {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut text = text
             .replace("{dir}", self.directory.path().to_str().expect("a UTF-8 path"))
-            .replace("{orrery}", binary().to_str().expect("a UTF-8 path"))
             .replace("{port}", &self.first_port.to_string())
             .replace("{free}", &free.to_string());
         for node in 0..9 {

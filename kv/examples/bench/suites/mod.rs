@@ -1,17 +1,12 @@
-//! Benchmarks that start real server processes.
+//! The benchmarks. All but `fsync` start real server processes.
 
 pub mod conditional;
 pub mod disk;
-pub mod failover;
-pub mod hot_slot;
-pub mod large_values;
-pub mod log_storm;
+pub mod fsync;
 pub mod memory;
-pub mod metrics;
 pub mod pairs;
 pub mod rebalance;
 pub mod redis;
 pub mod replicated;
 pub mod security;
-pub mod throughput;
 pub mod valkey;

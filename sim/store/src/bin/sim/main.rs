@@ -11,10 +11,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
 use harness::low_level::{panics, shrink::Budget, text};
-use sim::{
-    commands::{shrink, traffic},
-    generate,
-};
+use sim::{commands::shrink, generate};
 
 use self::{
     args::{WhichArgs, jobs_or_cores},
@@ -61,18 +58,6 @@ enum Command {
     /// Plant known bugs one at a time, and measure how soon each is found.
     #[cfg(feature = "bugs")]
     Bugs(planted::Options),
-    /// Measure the traffic of an idle cluster, by cluster size.
-    Cost {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Compare the simulation's speed with that of the bare runtime.
-    Bench {
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
-    },
 }
 
 fn main() -> ExitCode {
@@ -97,11 +82,6 @@ fn main() -> ExitCode {
         }
         #[cfg(feature = "bugs")]
         Some(Command::Bugs(options)) => options.run(),
-        Some(Command::Cost { json }) => traffic::command(json),
-        #[cfg(madsim)]
-        Some(Command::Bench { json }) => sim::commands::bench::command(json),
-        #[cfg(not(madsim))]
-        Some(Command::Bench { .. }) => Err(anyhow::anyhow!(sim::servers::NEEDS_MADSIM)),
     };
 
     result.map_or_else(report_error, sweep::exit_code)

@@ -3,6 +3,8 @@
 //!
 //! After an intended change, `RENEW_COSTS=1 cargo verify --only simulation` records the new counts.
 
+mod idle;
+
 use std::{
     cell::RefCell, collections::BTreeMap, fmt::Write as _, fs, path::Path, rc::Rc, sync::Mutex,
 };
@@ -14,12 +16,13 @@ use harness::low_level::{
 };
 use kv::core::{quorum::Level, shard::Bounds, time::Micros};
 use sim::{
-    commands::traffic::{Meter, idle},
     generate::{self, Fixed},
     runner::nodes::run_metered,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::ConditionalOp},
     system::Verdict,
 };
+
+use self::idle::idle;
 
 /// Number of seeds run under load and faults.
 const SEEDS: u64 = 400;
@@ -35,16 +38,15 @@ type Counts = BTreeMap<String, u64>;
 
 /// Runs a scenario and counts the messages of each kind from `from_us` on.
 fn run_counting_messages(scenario: &Scenario, from_us: u64) -> (Verdict, Counts) {
-    let meter = Rc::new(RefCell::new(Meter::new(from_us)));
-    let shared_meter = meter.clone();
-    let verdict =
-        run_metered(scenario, move |at, message| shared_meter.borrow_mut().count(at, message));
-    let meter = meter.borrow();
-    let messages = meter
-        .counts()
-        .iter()
-        .map(|(kind, (messages, _))| (format!("messages of {kind}"), *messages));
-    (verdict, messages.collect())
+    let counts = Rc::new(RefCell::new(Counts::new()));
+    let shared_counts = counts.clone();
+    let verdict = run_metered(scenario, move |at, message| {
+        if at >= from_us {
+            let metric = format!("messages of {}", message.body.name());
+            *shared_counts.borrow_mut().entry(metric).or_default() += 1;
+        }
+    });
+    (verdict, counts.take())
 }
 
 /// Compares `counts` with the committed baseline. `tolerance` maps a baseline count to the deviation allowed for random
