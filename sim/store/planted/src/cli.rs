@@ -14,13 +14,12 @@ use harness::low_level::text;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::{
-    engine::{Engine, Found},
+    engine::Engine,
     patch::{self, Bug, Kind},
     programs::{Program, Programs},
     report::{self, BugResult, Outcome},
     search::Search,
     tree::{PATCHES, root},
-    witness::Witness,
 };
 
 /// Refresh interval of the progress bar.
@@ -31,7 +30,7 @@ const WITNESSES: &str = "witnesses";
 /// The options of `cargo sim bugs`.
 #[derive(Args, Debug, Default)]
 pub struct Options {
-    /// Replay each bug's stored witness, with the bug and without, instead of searching.
+    /// Replay each bug's stored witness, with the bug and without, and search only for the bugs that have none.
     #[arg(long, conflicts_with_all = ["check", "with"])]
     quick: bool,
     /// Only these bugs: numbers or names, separated by commas.
@@ -144,17 +143,10 @@ impl Options {
 
     /// Tests one bug with each of its engines.
     fn test(&self, search: &Search<'_>, bar: &ProgressBar) -> BugResult {
-        let Search { programs, bug, witnesses } = *search;
+        let bug = search.bug;
         let find = |engine: Engine| {
             bar.set_message(format!("{}, {}", bug.id, engine.name()));
-            let found = if self.quick {
-                let found = Witness::of(bug, engine, witnesses).confirm(programs, bug);
-                found
-                    .map(|found| Found { effort: "witness".into(), ..found })
-                    .context("stale witness")
-            } else {
-                search.run(engine)
-            };
+            let found = if self.quick { search.run_quickly(engine) } else { search.run(engine) };
             if let Err(error) = &found {
                 bar.suspend(|| {
                     text::print_stderr(&format!("{}, {}: {error:#}", bug.id, engine.name()))
@@ -260,6 +252,7 @@ fn select<'a>(bugs: &'a [Bug], only: &[String]) -> Result<Vec<&'a Bug>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::witness::Witness;
 
     fn all() -> Vec<Bug> {
         patch::read(&root().unwrap().join(PATCHES)).unwrap()
@@ -284,17 +277,23 @@ mod tests {
     #[test]
     fn witness_files_match_the_bugs() {
         let dir = root().unwrap().join(PATCHES).join(WITNESSES);
-        let mut needed = BTreeSet::new();
+        let mut unused: BTreeSet<_> =
+            fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
         for bug in all() {
             for engine in bug.engines() {
-                let file = Witness::of(&bug, *engine, &dir).file().map(PathBuf::from);
-                assert!(file.is_some() || !bug.tests().is_empty(), "{} names no test", bug.id);
-                needed.extend(file);
+                let witness = Witness::of(&bug, *engine, &dir);
+                let is_stored = witness.file().is_some_and(|file| unused.remove(file));
+                match witness {
+                    Witness::Counterexample(file) => assert!(is_stored, "{file:?} is missing"),
+                    Witness::Tests(_, names) => {
+                        assert!(!names.is_empty(), "{} names no test", bug.id)
+                    }
+                    // Without a file, the bug is searched for.
+                    Witness::Seed(_) | Witness::Scenario(..) => {}
+                }
             }
         }
-        let stored = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
-        let differences: Vec<_> = needed.symmetric_difference(&stored).collect();
-        assert!(differences.is_empty(), "missing or unused: {differences:#?}");
+        assert!(unused.is_empty(), "unused: {unused:#?}");
     }
 
     #[test]

@@ -236,7 +236,7 @@ fn engine_line(results: &[BugResult], engine: Engine) -> Option<String> {
 pub fn page(results: &[BugResult]) -> String {
     let mut page = String::from(
         "# Planted bugs\n\n\
-         How many of its [planted bugs](../verification/effectiveness.md#planted-bugs) each engine finds. `cargo sim bugs` generates\n\
+         How many of its [planted bugs](../design/verification.md#planted-bugs) each engine finds. `cargo sim bugs` generates\n\
          this page, and with `--verbose` prints a row for each bug.\n\n",
     );
     for line in Engine::ALL.into_iter().filter_map(|engine| engine_line(results, engine)) {

@@ -19,9 +19,11 @@ use crate::{
 };
 
 /// The time limit for one sweep or exploration.
-pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(3_600);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The time budget for shrinking a failing scenario, in seconds.
 const SHRINK_BUDGET_SECS: &str = "3";
+/// A sweep of this many seeds takes seconds. A stored witness would save little, and go stale.
+const MAX_SEEDS_WITHOUT_WITNESS: u64 = 20;
 
 /// The flags of a sweep, its first seed and its number of seeds.
 type Stage = (&'static str, u64, u64);
@@ -57,7 +59,22 @@ pub struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Returns the first failure, which is confirmed as a witness. It replaces the stored witness if that is stale.
+    /// Confirms the stored witness. If a bug of the simulation has none, its witness is the first seed that fails.
+    pub fn run_quickly(&self, engine: Engine) -> Result<Found> {
+        let Self { programs, bug, witnesses } = *self;
+        let stored = Witness::of(bug, engine, witnesses);
+        if matches!(&stored, Witness::Scenario(file, _) if !file.exists()) {
+            let (Found { effort, seconds, .. }, flags) = self.sweep(engine)?;
+            let found = Witness::Seed(&flags).confirm(programs, bug).context(flags.clone())?;
+            return Ok(Found { effort, seconds, ..found });
+        }
+
+        let found = stored.confirm(programs, bug).context("stale witness")?;
+        Ok(Found { effort: "witness".into(), ..found })
+    }
+
+    /// Returns the first failure, which is confirmed as a witness. If the stored witness is stale or missing, the new one takes
+    /// its place, unless a few seeds have found the bug.
     pub fn run(&self, engine: Engine) -> Result<Found> {
         let Self { programs, bug, witnesses } = *self;
         let scratch = tempfile::tempdir()?;
@@ -65,7 +82,7 @@ impl Search<'_> {
         let (found, file) = match &witness {
             Witness::Scenario(file, _) => (self.simulate(engine, file)?, file),
             Witness::Counterexample(file) => (self.explore(file)?, file),
-            Witness::Tests(..) => return witness.confirm(programs, bug),
+            Witness::Seed(_) | Witness::Tests(..) => return witness.confirm(programs, bug),
         };
         if matches!(witness, Witness::Scenario(..)) && found.shrunk.is_none() {
             return Ok(found);
@@ -79,18 +96,37 @@ impl Search<'_> {
 
         let stored = Witness::of(bug, engine, witnesses);
         if let (Err(_), Some(path)) = (stored.confirm(programs, bug), stored.file()) {
-            // The comments name the commit, which would make equal witnesses differ.
-            let text = fs::read_to_string(file)?;
-            let lines = text.split_inclusive('\n').filter(|line| !line.starts_with("// at "));
-            fs::create_dir_all(witnesses)
-                .and_then(|()| fs::write(path, lines.collect::<String>()))
-                .with_context(|| format!("cannot write {}", path.display()))?;
+            if found.seeds.is_none_or(|seeds| seeds > MAX_SEEDS_WITHOUT_WITNESS) {
+                self.store(file, path)?;
+            } else if path.exists() {
+                fs::remove_file(path)
+                    .with_context(|| format!("cannot remove {}", path.display()))?;
+            }
         }
         Ok(found)
     }
 
+    /// Copies a new witness to its place among the stored ones.
+    fn store(&self, file: &Path, path: &Path) -> Result<()> {
+        // The comments name the commit, which would make equal witnesses differ.
+        let text = fs::read_to_string(file)?;
+        let lines = text.split_inclusive('\n').filter(|line| !line.starts_with("// at "));
+        fs::create_dir_all(self.witnesses)
+            .and_then(|()| fs::write(path, lines.collect::<String>()))
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+
     /// Sweeps until a seed fails, and saves its shrunk scenario.
     fn simulate(&self, engine: Engine, file: &Path) -> Result<Found> {
+        let (found, flags) = self.sweep(engine)?;
+        // The watchdog ends the process, so such a run cannot be shrunk.
+        let is_runaway = found.properties().next() == Some("runaway");
+        let shrunk = if is_runaway { None } else { Some(self.shrink(&flags, file)?) };
+        Ok(Found { shrunk, ..found })
+    }
+
+    /// Sweeps until a seed fails. Returns its failure, and the flags that select it.
+    fn sweep(&self, engine: Engine) -> Result<(Found, String)> {
         let flags = |(flags, from, seeds): Stage| format!("{flags} --from {from} --seeds {seeds}");
         let stages = if engine == Engine::Servers { SERVER_STAGES } else { NODE_STAGES };
         let sweeps = if engine == Engine::Mix {
@@ -110,11 +146,8 @@ impl Search<'_> {
             if let Some(found) = violation(first) {
                 let replay = first["replay"].as_str().and_then(|it| it.split_once(" replay "));
                 let flags = replay.context("missing replay command")?.1;
-                // The watchdog ends the process, so such a run cannot be shrunk.
-                let is_runaway = first["property"] == "runaway";
-                let shrunk = if is_runaway { None } else { Some(self.shrink(flags, file)?) };
                 let effort = count(seeds, "seed");
-                return Ok(Found { effort, seeds: Some(seeds), seconds, shrunk, ..found });
+                return Ok((Found { effort, seeds: Some(seeds), seconds, ..found }, flags.into()));
             }
         }
         anyhow::bail!("{} pass", count(seeds, "seed"))

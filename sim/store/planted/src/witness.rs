@@ -1,5 +1,5 @@
 //! Witnesses. A witness shows without a search that an engine finds a bug: it fails with the bug, and passes without.
-//! It is a scenario, a model's counterexample, or the tests that the patch names.
+//! It is a seed, a scenario, a model's counterexample, or the tests that the patch names.
 
 use std::{
     path::{Path, PathBuf},
@@ -22,6 +22,8 @@ pub const WITNESS_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The witness of one bug for one engine.
 pub enum Witness<'a> {
+    /// The flags of `cargo sim replay` that select a seed.
+    Seed(&'a str),
     /// A file for `cargo sim replay`, and the world in which it must fail. Without one, the file decides.
     Scenario(PathBuf, Option<&'static str>),
     /// A file for `cargo model replay`.
@@ -49,7 +51,7 @@ impl<'a> Witness<'a> {
     pub fn file(&self) -> Option<&Path> {
         match self {
             Self::Scenario(file, _) | Self::Counterexample(file) => Some(file),
-            Self::Tests(..) => None,
+            Self::Seed(_) | Self::Tests(..) => None,
         }
     }
 
@@ -69,6 +71,11 @@ impl<'a> Witness<'a> {
             process::json(&mut command, WITNESS_TIMEOUT)
         };
         match self {
+            Self::Seed(flags) => {
+                let mut command = programs.command(Program::Sim, bug);
+                command.arg("replay").args(flags.split_whitespace());
+                Ok(violation(&process::json(&mut command, WITNESS_TIMEOUT)?["violation"]))
+            }
             Self::Scenario(file, world) => {
                 Ok(violation(&replay(Program::Sim, file, *world)?["violation"]))
             }
