@@ -4,12 +4,10 @@
 mod cargo;
 mod coverage;
 mod fuzz;
-mod inputs;
 mod output;
 mod packages;
 mod run;
 mod skips;
-mod stamps;
 mod step;
 mod steps;
 mod summary;
@@ -26,9 +24,7 @@ use anyhow::{Result, bail, ensure};
 use clap::Parser;
 
 use self::{
-    inputs::Graph,
-    output::{NAME_WIDTH, STATUS, log, print, wrapped_list},
-    stamps::Stamps,
+    output::{NAME_WIDTH, STATUS, log, print},
     step::{Step, Tier},
     summary::Summary,
     workspace::{OVERRIDES, ROOT},
@@ -37,8 +33,7 @@ use self::{
 /// Runs the project's checks, and prints how to rerun those that fail.
 ///
 /// The default tier has the checks of the source, and what plain `cargo test` runs: unit tests, the tests of the harness, a few
-/// real nodes, and samples of the simulation, the models, loom and the fuzz corpora. A step that has passed runs again only if its
-/// inputs change.
+/// real nodes, and samples of the simulation, the models, loom and the fuzz corpora.
 #[derive(Parser)]
 #[command(name = "cargo verify", version)]
 #[command(
@@ -46,10 +41,10 @@ use self::{
 )]
 struct Cli {
     /// Run what CI runs: also the lints, every test program, the entire mix, the small models, loom, a short run
-    /// of cargo-fuzz, third-party servers, test runners and tools, and the documented commands of the store.
+    /// of cargo-fuzz, async services, third-party servers, test runners and tools, and the documented commands of the store.
     #[arg(long)]
     all: bool,
-    /// Run --all, and also the large searches, planted bugs, benchmarks, client libraries, async services, the
+    /// Run --all, and also the large searches, planted bugs, benchmarks, client libraries, async libraries, the
     /// Debian package, the Kubernetes manifests, and compatibility with the releases. The first run builds the releases from
     /// the git history and installs tools, all under target/.
     #[arg(long)]
@@ -63,9 +58,6 @@ struct Cli {
     /// Fail a step that skips a test, unless no installation could supply what the test needs.
     #[arg(long, conflicts_with_all = ["coverage", "fuzz"])]
     deny_skips: bool,
-    /// Also run the steps that have passed with the same inputs. The variable CI has the same effect.
-    #[arg(long, conflicts_with_all = ["coverage", "fuzz"])]
-    force: bool,
     /// Print the steps with their commands, without running them.
     #[arg(long)]
     list: bool,
@@ -99,10 +91,6 @@ impl Cli {
             Tier::Default
         }
     }
-
-    fn ignores_stamps(&self) -> bool {
-        self.force || env::var("CI").is_ok_and(|value| !["", "0", "false"].contains(&&*value))
-    }
 }
 
 fn main() -> ExitCode {
@@ -128,8 +116,7 @@ fn verify(cli: &Cli) -> Result<bool> {
         return coverage::of_all(&ROOT).map(|()| true);
     }
 
-    let graph = Graph { packages: packages::read()? };
-    let all = steps::all(&graph);
+    let all = steps::all(&packages::read()?);
     let mut selected = match &cli.only {
         Some(name) => named(&all, name)?,
         None => all.iter().filter(|step| step.tier <= cli.tier()).collect(),
@@ -146,12 +133,7 @@ fn verify(cli: &Cli) -> Result<bool> {
         return Ok(true);
     }
 
-    let stamps = Stamps::new(&graph);
-    let stamps = stamps.inspect_err(|reason| log(&format!("no step is cached: {reason:#}"))).ok();
-    let trusted = stamps.as_ref().filter(|_| !cli.ignores_stamps());
-    let (cached, stale): (Vec<&Step>, Vec<&Step>) =
-        selected.iter().partition(|step| trusted.is_some_and(|stamps| stamps.has_passed(step)));
-    Ok(run_and_report(cli, &cached, &stale, stamps.as_ref()))
+    Ok(run_and_report(cli, &selected))
 }
 
 /// Returns the step of this name, and those that are part of it.
@@ -168,32 +150,30 @@ fn named<'a>(all: &'a [Step], name: &str) -> Result<Vec<&'a Step>> {
     Ok(steps)
 }
 
-/// Runs the stale steps, prints the summary, and returns whether all passed.
-fn run_and_report(cli: &Cli, cached: &[&Step], stale: &[&Step], stamps: Option<&Stamps>) -> bool {
-    let build = Step::build_for(stale);
-    let stale = Vec::from_iter(stale.iter().copied().chain(&build));
+/// Runs the steps, prints the summary, and returns whether all passed.
+fn run_and_report(cli: &Cli, selected: &[&Step]) -> bool {
+    let build = Step::build_for(selected);
+    let steps: Vec<_> = selected.iter().copied().chain(&build).collect();
 
     for name in OVERRIDES.iter().filter(|name| env::var_os(name).is_some()) {
         log(&format!(
             "{name} is set; the steps run without it, because it would override their flags"
         ));
     }
-    if !cached.is_empty() {
-        log(&wrapped_list("cached (--force runs them):", cached.iter().map(|step| &*step.name)));
-    } else if cli.only.is_none() {
+    if cli.only.is_none() {
         log(&format!(
             "running {} steps; a first run spends most of its time compiling",
-            stale.len()
+            steps.len()
         ));
     }
 
     let started = Instant::now();
     STATUS.enable_steady_tick(Duration::from_millis(200));
     let options = run::Options { verbose: cli.verbose, deny_skips: cli.deny_skips };
-    let outcomes = run::all(&stale, stamps, options);
+    let outcomes = run::all(&steps, options);
     STATUS.finish_and_clear();
 
-    let summary = Summary { cached, stale: &stale, outcomes, elapsed: started.elapsed() };
+    let summary = Summary { steps: &steps, outcomes, elapsed: started.elapsed() };
     if cli.json {
         summary.print_json();
     } else {

@@ -9,8 +9,6 @@ use indicatif::ProgressBar;
 
 /// The width of the column with the names of steps.
 pub const NAME_WIDTH: usize = 22;
-/// The width at which lists wrap.
-const LINE_WIDTH: usize = 80;
 
 /// The status line, which names the running steps. It is hidden unless standard error is a terminal.
 pub static STATUS: LazyLock<ProgressBar> = LazyLock::new(ProgressBar::new_spinner);
@@ -32,19 +30,4 @@ pub fn log(line: &str) {
 /// Prints a line of the result.
 pub fn print(line: &str) {
     let _ = writeln!(io::stdout(), "{line}");
-}
-
-/// Formats a label and a list of names, in as many lines as they need.
-pub fn wrapped_list<'a>(label: &str, names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut text = String::from(label);
-    let mut column = label.len();
-    for name in names {
-        if column + 1 + name.len() > LINE_WIDTH {
-            text += "\n ";
-            column = 1;
-        }
-        text += &format!(" {name}");
-        column += 1 + name.len();
-    }
-    text
 }

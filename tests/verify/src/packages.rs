@@ -1,9 +1,8 @@
-//! The packages of the repository's workspaces, as cargo describes them. Paths start at the root of the repository.
+//! The packages of the repository's workspaces, as cargo describes them.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+#[cfg(test)]
+use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -15,12 +14,7 @@ const OTHER_WORKSPACES: [&str; 2] = ["sim/examples/async/Cargo.toml", "fuzz/Carg
 
 pub struct Package {
     pub name: String,
-    pub directory: PathBuf,
     pub membership: Membership,
-    /// The packages of this repository that its library needs.
-    pub dependencies: Vec<String>,
-    /// Those that only its tests and examples need.
-    pub dev_dependencies: Vec<String>,
     pub targets: Vec<Target>,
 }
 
@@ -39,6 +33,7 @@ pub struct Target {
     /// Whether `cargo test` runs it.
     pub is_tested: bool,
     /// Its directory or, if it has none of its own, its file.
+    #[cfg(test)]
     pub sources: PathBuf,
 }
 
@@ -82,19 +77,9 @@ fn metadata(manifest: &str) -> Result<Value> {
 }
 
 fn package(description: &Value, membership: Membership) -> Package {
-    let dependencies = |is_dev| {
-        let local = list(&description["dependencies"]).iter().filter(|it| it["path"].is_string());
-        local.filter(|it| (it["kind"] == "dev") == is_dev).map(name).collect()
-    };
-    let mut directory = relative(&description["manifest_path"]);
-    directory.pop();
-
     Package {
         name: name(description),
-        directory,
         membership,
-        dependencies: dependencies(false),
-        dev_dependencies: dependencies(true),
         targets: list(&description["targets"]).iter().map(target).collect(),
     }
 }
@@ -106,12 +91,25 @@ fn target(description: &Value) -> Target {
         Some("example" | "bench" | "custom-build") => Kind::Other,
         _ => Kind::Library,
     };
-    let mut sources = relative(&description["src_path"]);
+
+    Target {
+        name: name(description),
+        kind,
+        is_tested: description["test"] == true,
+        #[cfg(test)]
+        sources: sources(description),
+    }
+}
+
+/// Returns the path of a target's sources, from the root of the repository.
+#[cfg(test)]
+fn sources(description: &Value) -> PathBuf {
+    let path = PathBuf::from(description["src_path"].as_str().unwrap()).canonicalize().unwrap();
+    let mut sources = path.strip_prefix(&*ROOT).unwrap().to_owned();
     if sources.ends_with("main.rs") || sources.ends_with("lib.rs") {
         sources.pop();
     }
-
-    Target { name: name(description), kind, is_tested: description["test"] == true, sources }
+    sources
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -120,10 +118,4 @@ fn list(value: &Value) -> &[Value] {
 
 fn name(description: &Value) -> String {
     description["name"].as_str().unwrap_or_default().into()
-}
-
-fn relative(path: &Value) -> PathBuf {
-    let path = Path::new(path.as_str().unwrap_or_default());
-    let path = path.canonicalize().unwrap_or_else(|_| path.into());
-    path.strip_prefix(&*ROOT).unwrap_or(&path).into()
 }

@@ -20,7 +20,6 @@ use crate::{
     cargo::cargo,
     output::{NAME_WIDTH, log, update_status},
     skips,
-    stamps::{self, Stamps},
     step::{Lane, Step, Tier},
     workspace::{OVERRIDES, ROOT, TOOLS},
 };
@@ -73,12 +72,8 @@ impl Outcome {
 }
 
 /// Runs steps, and returns their outcomes by name. A step has none if a failure kept it from running.
-pub fn all(
-    steps: &[&Step],
-    stamps: Option<&Stamps>,
-    options: Options,
-) -> BTreeMap<String, Outcome> {
-    let run = Run { steps, stamps, options, outcomes: Mutex::default() };
+pub fn all(steps: &[&Step], options: Options) -> BTreeMap<String, Outcome> {
+    let run = Run { steps, options, outcomes: Mutex::default() };
     if run.lane(Lane::Source) && run.parallel_lanes() {
         run.lane(Lane::Last);
     }
@@ -87,7 +82,6 @@ pub fn all(
 
 struct Run<'a> {
     steps: &'a [&'a Step],
-    stamps: Option<&'a Stamps>,
     options: Options,
     outcomes: Mutex<BTreeMap<String, Outcome>>,
 }
@@ -150,12 +144,6 @@ impl Run<'_> {
         update_status(|running| running.push(step.name.clone()));
         let outcome = run_commands(step, self.options);
         update_status(|running| running.retain(|name| *name != step.name));
-
-        if !outcome.passed() || !outcome.skipped.is_empty() {
-            stamps::revoke(step);
-        } else if let Some(Err(error)) = self.stamps.map(|stamps| stamps.record_pass(step)) {
-            log(&format!("cannot remember that {} passed: {error:#}", step.name));
-        }
 
         let mut outcomes = self.outcomes.lock().expect("no step panics");
         let count = outcomes.len() + 1;

@@ -6,7 +6,7 @@ use std::{
     sync::LazyLock,
 };
 
-use crate::{inputs::Inputs, workspace::TOOLS};
+use crate::workspace::TOOLS;
 
 /// A set of steps. Each tier covers those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,9 +62,6 @@ pub struct Step {
     /// The targets that it needs from [`Lane::Build`], as arguments of cargo.
     pub targets: Vec<String>,
     pub evidence: Evidence,
-    pub inputs: Inputs,
-    /// Whether its inputs decide its verdict, so that a pass can be remembered.
-    pub is_repeatable: bool,
 }
 
 /// What each command of a step must print, because a filter or flag that selects no test also succeeds.
@@ -104,7 +101,7 @@ fn passed_tests(output: &str) -> usize {
 }
 
 impl Step {
-    pub fn new(name: &str, lane: Lane, command: &str, inputs: Inputs) -> Self {
+    pub fn new(name: &str, lane: Lane, command: &str) -> Self {
         Self {
             name: name.into(),
             part_of: &[],
@@ -115,18 +112,16 @@ impl Step {
             build: "",
             targets: Vec::new(),
             evidence: Evidence::None,
-            inputs,
-            is_repeatable: true,
         }
     }
 
-    pub fn tests(name: &str, lane: Lane, args: &str, inputs: Inputs) -> Self {
+    pub fn tests(name: &str, lane: Lane, args: &str) -> Self {
         let command = format!("test --quiet --no-fail-fast {args}");
-        Self::new(name, lane, &command, inputs).evidence(Evidence::PassedTests(1))
+        Self::new(name, lane, &command).evidence(Evidence::PassedTests(1))
     }
 
-    pub fn clippy(name: &str, lane: Lane, args: &str, inputs: Inputs) -> Self {
-        Self::new(name, lane, &clippy(args), inputs)
+    pub fn clippy(name: &str, lane: Lane, args: &str) -> Self {
+        Self::new(name, lane, &clippy(args))
     }
 
     /// Returns the step that builds the test programs of several others at once, on all cores and before any test's
@@ -147,7 +142,7 @@ impl Step {
             let targets: Vec<_> = targets.into_iter().collect();
             format!("test --quiet --no-run {build} {}", targets.join(" "))
         });
-        let step = Self::new("build", Lane::Build, "", Inputs::default()).never_cached();
+        let step = Self::new("build", Lane::Build, "");
         Some(Self { commands: commands.collect(), ..step })
     }
 
@@ -166,15 +161,6 @@ impl Step {
 
     pub fn evidence(self, evidence: Evidence) -> Self {
         Self { evidence, ..self }
-    }
-
-    /// Adds inputs that its targets do not have, such as the sources of a program that it builds and runs.
-    pub fn reading(self, inputs: Inputs) -> Self {
-        Self { inputs: self.inputs.union(inputs), ..self }
-    }
-
-    pub fn never_cached(self) -> Self {
-        Self { is_repeatable: false, ..self }
     }
 
     /// Formats one of the commands for a shell.

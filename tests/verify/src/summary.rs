@@ -17,10 +17,7 @@ use crate::{
 const MAX_SKIPS_SHOWN: usize = 5;
 
 pub struct Summary<'a> {
-    /// The steps that had passed with the same inputs.
-    pub cached: &'a [&'a Step],
-    /// The other steps.
-    pub stale: &'a [&'a Step],
+    pub steps: &'a [&'a Step],
     /// The outcomes of those that ran.
     pub outcomes: BTreeMap<String, Outcome>,
     pub elapsed: Duration,
@@ -40,18 +37,18 @@ impl Summary<'_> {
     }
 
     fn results(&self) -> impl Iterator<Item = (&Step, &Outcome)> {
-        self.stale.iter().filter_map(|step| Some((*step, self.outcomes.get(&step.name)?)))
+        self.steps.iter().filter_map(|step| Some((*step, self.outcomes.get(&step.name)?)))
     }
 
     fn not_run(&self) -> Vec<&String> {
-        let names = self.stale.iter().map(|step| &step.name);
+        let names = self.steps.iter().map(|step| &step.name);
         names.filter(|name| !self.outcomes.contains_key(*name)).collect()
     }
 
-    /// Formats the line that scripts read. A cached step counts as passed.
+    /// Formats the line that scripts read.
     fn counts(&self) -> String {
         let failed = self.failed();
-        let passed = self.cached.len() + self.outcomes.len() - failed;
+        let passed = self.outcomes.len() - failed;
         match self.skipped() {
             0 => format!("{passed} passed, {failed} failed"),
             skipped => format!("{passed} passed, {failed} failed, {skipped} skipped"),
@@ -84,10 +81,10 @@ impl Summary<'_> {
     }
 
     pub fn print_json(&self) {
-        let cached = self.cached.iter().map(|step| step_json(step, &Outcome::default(), true));
-        let ran = self.results().map(|(step, outcome)| step_json(step, outcome, false));
+        let steps: Vec<_> =
+            self.results().map(|(step, outcome)| step_json(step, outcome)).collect();
         let all = json!({
-            "steps": Vec::from_iter(cached.chain(ran)),
+            "steps": steps,
             "not_run": self.not_run(),
             "failed": self.failed(),
             "skipped": self.skipped(),
@@ -111,12 +108,11 @@ fn print_skips(step: &str, outcome: &Outcome, verbose: bool) {
     }
 }
 
-fn step_json(step: &Step, outcome: &Outcome, is_cached: bool) -> Value {
+fn step_json(step: &Step, outcome: &Outcome) -> Value {
     json!({
         "step": step.name,
         "passed": outcome.passed(),
         "output": outcome.output,
-        "cached": is_cached,
         "skipped": outcome.skipped,
         "seconds": outcome.elapsed.as_secs_f64(),
         "cpu_seconds": outcome.cpu.as_secs_f64(),

@@ -2,7 +2,7 @@
 
 use std::{env, path::PathBuf, sync::LazyLock};
 
-/// The workspace. The tests of this program set `VERIFY_ROOT` to a copy that they can edit.
+/// The workspace. The tests of this program set `VERIFY_ROOT` to a copy, which takes the logs of their failures.
 pub static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
     let own = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let root = PathBuf::from(env::var_os("VERIFY_ROOT").unwrap_or_else(|| own.into()));

@@ -1,7 +1,6 @@
 //! `cargo verify` itself, with a stub for cargo.
 
 mod engines;
-mod stamps;
 mod tiers;
 
 use std::{
@@ -10,7 +9,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The beginnings of the variables that locate the toolchain. Others, such as `CI`, would change what is cached.
+/// The beginnings of the variables that locate the toolchain. Others, such as `RUSTFLAGS`, would change the output.
 const INHERITED: [&str; 4] = ["PATH", "HOME", "CARGO_HOME", "RUSTUP_"];
 
 /// Runs verify with a shell script as cargo. Returns the exit code, standard output and standard error.

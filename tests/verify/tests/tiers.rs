@@ -2,17 +2,25 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
+use tempfile::TempDir;
+
 use crate::run_with_stub;
 
-/// Runs verify on links to this repository's files. Without its git directory and its stamps, nothing is cached.
-pub fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
+/// Returns a directory of links to this repository's files, without `target`.
+fn linked_root() -> TempDir {
     let root = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap() {
         let entry = entry.unwrap();
-        if entry.file_name() != "target" && entry.file_name() != ".git" {
+        if entry.file_name() != "target" {
             symlink(entry.path(), root.path().join(entry.file_name())).unwrap();
         }
     }
+    root
+}
+
+/// Runs verify in a root of its own, so that it logs no failure in this repository.
+pub fn verify(script: &str, args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String, String) {
+    let root = linked_root();
     run_with_stub(script, args, &[env, &[("VERIFY_ROOT", root.path().to_str().unwrap())]].concat())
 }
 
@@ -43,6 +51,19 @@ fn failed_step_is_reported_and_later_steps_still_run() {
     let rerun_hint = "test-demo failed; to rerun it: cargo test --quiet --no-fail-fast --test demo";
     assert!(out.lines().any(|line| line.starts_with(rerun_hint)), "{out}");
     assert!(out.contains("its output is in target/verify/failures/test-demo.log"), "{out}");
+}
+
+#[test]
+fn output_of_a_failure_outlasts_a_later_pass() {
+    let root = linked_root();
+    let env = [("VERIFY_ROOT", root.path().to_str().unwrap())];
+    for (script, expected) in [("echo 'seed 7 failed'; false", 1), ("true", 0)] {
+        let (code, ..) = run_with_stub(script, &["--only", "mix"], &env);
+        assert_eq!(code, Some(expected));
+    }
+
+    let output = fs::read_to_string(root.path().join("target/verify/failures/mix.log")).unwrap();
+    assert!(output.contains("seed 7 failed"), "{output}");
 }
 
 #[test]

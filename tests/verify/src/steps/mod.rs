@@ -7,7 +7,7 @@ mod workspace_tests;
 pub use self::workspace_tests::WORKSPACE;
 use self::workspace_tests::{MANUAL_TESTS, OPTIMIZED, filtered, test_program_names};
 use crate::{
-    inputs::{Graph, Inputs, PAGES},
+    packages::Package,
     step::{
         Evidence,
         Lane::{
@@ -39,8 +39,6 @@ const CARGO_FUZZ: &str = "cargo-fuzz@0.13.2";
 
 /// The tests of third-party clients.
 const CLIENT_TESTS: &str = "--include-ignored --skip scripts_pass_ --skip manual_";
-/// The page whose tables the tests of third-party clients generate.
-const CLIENTS_PAGE: &str = "docs/store/clients.md";
 
 /// The simulation's tests of the commands for distributed sweeps.
 const SHARD_TESTS: &str = "sweep::shards::";
@@ -77,13 +75,13 @@ const DEFERRED_TO_LONG: [&str; 21] = [
 ];
 
 /// Returns the steps of all tiers.
-pub fn all(graph: &Graph) -> Vec<Step> {
-    let mut steps = source_checks(graph);
-    steps.extend(workspace_tests::all(graph));
+pub fn all(packages: &[Package]) -> Vec<Step> {
+    let mut steps = source_checks();
+    steps.extend(workspace_tests::all(packages));
 
-    let checks = [lints(graph), tools(graph), engines(graph)].into_iter().flatten();
+    let checks = [lints(), tools(packages), engines()].into_iter().flatten();
     steps.extend(checks.map(|step| Step { tier: Tier::All, ..step }));
-    steps.extend(long_tier(graph).into_iter().map(|step| Step { tier: Tier::Long, ..step }));
+    steps.extend(long_tier().into_iter().map(|step| Step { tier: Tier::Long, ..step }));
 
     for step in steps.iter_mut().filter(|step| DEFERRED_TO_LONG.contains(&step.name.as_str())) {
         step.tier = Tier::Long;
@@ -97,107 +95,77 @@ fn simulation_build() -> String {
     format!("--profile bench --config {MADSIM} --target-dir target/sim")
 }
 
-fn simulation_tests(graph: &Graph, name: &str, filter: &str) -> Step {
+fn simulation_tests(name: &str, filter: &str) -> Step {
     let args = format!("{} -p sim -p pipes -- {filter}", simulation_build());
-    Step::tests(name, Simulation, &args, graph.all_targets("sim").union(graph.all_targets("pipes")))
+    Step::tests(name, Simulation, &args)
 }
 
-fn model_tests(graph: &Graph, name: &str, filter: &str) -> Step {
+fn model_tests(name: &str, filter: &str) -> Step {
     let args = format!("{} -p model --tests -- {filter}", simulation_build());
-    Step::tests(name, Simulation, &args, graph.all_targets("model"))
+    Step::tests(name, Simulation, &args)
 }
 
-fn loom(graph: &Graph, name: &str, command: &str) -> Step {
-    Step::new(name, Loom, command, graph.test_program("interleavings"))
-        .evidence(Evidence::Interleavings)
+fn loom(name: &str, command: &str) -> Step {
+    Step::new(name, Loom, command).evidence(Evidence::Interleavings)
 }
 
-fn libfuzzer(graph: &Graph) -> Step {
+fn libfuzzer() -> Step {
     // cargo-fuzz only starts other programs, so it needs no optimization.
     let install = format!("install --quiet --locked --debug --root {TOOLS} {CARGO_FUZZ}");
-    let inputs = graph.library("kv").with(["fuzz/fuzz_targets/ring.rs", "fuzz/corpus/ring"]);
-    Step::new("libfuzzer", Fuzzer, &install, inputs).then(FUZZ_RUN).evidence(Evidence::FuzzedInputs)
-}
-
-fn paths<const N: usize>(paths: [&str; N]) -> Inputs {
-    Inputs::default().with(paths)
+    Step::new("libfuzzer", Fuzzer, &install).then(FUZZ_RUN).evidence(Evidence::FuzzedInputs)
 }
 
 /// The checks that compile neither the store nor the harness.
-fn source_checks(graph: &Graph) -> Vec<Step> {
+fn source_checks() -> Vec<Step> {
     // With `--all`, cargo would format the main workspace again.
     let async_format = "fmt --check --manifest-path sim/examples/async/Cargo.toml -p async-example -p async-benchmark";
 
     vec![
-        Step::new("format", Source, "fmt --all --check", graph.all_code()),
-        Step::tests("source", Source, "-p source-checks", graph.known()).part_of(&["processes"]),
-        Step::new("format-async", Source, async_format, graph.all_code())
+        Step::new("format", Source, "fmt --all --check"),
+        Step::tests("source", Source, "-p source-checks").part_of(&["processes"]),
+        Step::new("format-async", Source, async_format)
             .then("fmt --check --manifest-path fuzz/Cargo.toml"),
     ]
 }
 
 /// The checks of every build that generate no code.
-fn lints(graph: &Graph) -> Vec<Step> {
+fn lints() -> Vec<Step> {
     let fuzz = |name, lane, args: &str| {
         let args = format!("--locked --manifest-path fuzz/Cargo.toml {args}");
         // Nothing is linked, so libFuzzer's C++ sources need not be compiled.
-        Step::clippy(name, lane, &args, graph.all_targets("fuzz"))
-            .env("CUSTOM_LIBFUZZER_PATH", "/dev/null")
+        Step::clippy(name, lane, &args).env("CUSTOM_LIBFUZZER_PATH", "/dev/null")
     };
 
     // The dev profile is the one that `fuzz` has too. `cargo sim bugs --check` also reuses these dependencies.
     let checked = format!("--config {MADSIM} --target-dir target/sim");
     let simulated = format!("{checked} {SIMULATED}");
     let simulated_targets = format!("{checked} --bin cluster --bin scenario --bin raft");
-    let simulated_code = graph
-        .all_targets("sim")
-        .union(graph.all_targets("pipes"))
-        .union(graph.all_targets("model"));
-    let async_code = graph.all_targets("async-example").union(graph.all_targets("async-benchmark"));
 
     // Naming an example gives the dependencies their test features.
     let doc = "doc --quiet --no-deps --workspace --all-features --lib --bins --example client";
     vec![
         // `--all-targets` omits the test programs that plain `cargo test` omits.
-        Step::clippy("clippy", Lints, &format!("{WORKSPACE} --all-targets"), graph.all_code())
+        Step::clippy("clippy", Lints, &format!("{WORKSPACE} --all-targets"))
             .then(&clippy(&format!("{WORKSPACE} --test *"))),
-        Step::new("doc", Lints, doc, graph.all_code()).env("RUSTDOCFLAGS", "-D warnings"),
+        Step::new("doc", Lints, doc).env("RUSTDOCFLAGS", "-D warnings"),
         fuzz("fuzz", Lints, "--target-dir target --all-features"),
-        Step::clippy(
-            "clippy-sim",
-            SimulationLints,
-            &format!("{simulated} --all-targets"),
-            simulated_code,
-        ),
+        Step::clippy("clippy-sim", SimulationLints, &format!("{simulated} --all-targets")),
         fuzz("fuzz-sim", SimulationLints, &simulated_targets).part_of(&["fuzz"]),
-        Step::new(
-            "patches",
-            SimulationLints,
-            "sim bugs --check",
-            graph.library("model").with(["sim/store/bugs"]),
-        ),
-        Step::clippy("clippy-loom", Loom, LOOM, graph.test_program("interleavings")),
-        Step::clippy(
-            "clippy-async",
-            Async,
-            &format!("{ASYNC} --workspace --all-targets"),
-            async_code,
-        ),
+        Step::new("patches", SimulationLints, "sim bugs --check"),
+        Step::clippy("clippy-loom", Loom, LOOM),
+        Step::clippy("clippy-async", Async, &format!("{ASYNC} --workspace --all-targets")),
     ]
 }
 
 /// The tests that read the manual, and those that install or build other programs.
-fn tools(graph: &Graph) -> Vec<Step> {
-    let step = |name, programs: &[&str], filter| filtered(graph, name, Tools, programs, filter);
-    let mut programs = test_program_names(graph);
+fn tools(packages: &[Package]) -> Vec<Step> {
+    let step = |name, programs: &[&str], filter| filtered(name, Tools, programs, filter);
+    let mut programs = test_program_names(packages);
     programs.retain(|program| *program != "source");
 
     vec![
-        filtered(graph, "manual", Tests, &programs, MANUAL_TESTS)
-            .reading(paths(PAGES))
-            .part_of(&["processes"]),
+        filtered("manual", Tests, &programs, MANUAL_TESTS).part_of(&["processes"]),
         step("clients", &["real_clients"], CLIENT_TESTS)
-            .reading(paths([CLIENTS_PAGE]))
             .env("WITHOUT_RUST_CLIENTS", "1")
             .part_of(&["processes"]),
         step("clients-sample", &["real_clients"], "--ignored benchmark:: secure::standalone_")
@@ -212,10 +180,8 @@ fn tools(graph: &Graph) -> Vec<Step> {
             "unmodified",
             &["servers"],
             "--include-ignored --skip long_ --skip headline:: --skip stacks:: --skip manual_",
-        )
-        .reading(graph.all_targets("programs")),
+        ),
         step("headline", &["servers"], "--ignored headline::")
-            .reading(graph.all_targets("programs"))
             .evidence(Evidence::PassedTests(4))
             .part_of(&["unmodified"]),
         step("runners", &["programs"], "--ignored runners:: java_race_ races::goroutines::")
@@ -226,41 +192,37 @@ fn tools(graph: &Graph) -> Vec<Step> {
             .evidence(Evidence::PassedTests(1)),
         // Last in their lane, because they run what the other lanes build.
         step("engines", &["verification"], "--skip regressions")
-            .reading(graph.library("model").union(graph.test_program("interleavings")))
             .part_of(&["processes", "commands"]),
-        step("commands", &["walkthrough"], "--ignored engine_")
-            .reading(graph.library("model").with(["sim/harness/examples"]))
-            .part_of(&["processes"]),
+        step("commands", &["walkthrough"], "--ignored engine_").part_of(&["processes"]),
     ]
 }
 
 /// The engines that need compiler flags.
-fn engines(graph: &Graph) -> Vec<Step> {
+fn engines() -> Vec<Step> {
     let others = [&[MANUAL_TESTS, SHARD_TESTS][..], &SWEEP_TESTS].concat().join(" --skip ");
     let async_tests = format!("{ASYNC} --tests --no-default-features");
     vec![
-        Step::new("mix", Simulation, "sim", graph.library("sim")),
-        simulation_tests(graph, "simulation", &format!("--skip {others}")),
-        simulation_tests(graph, "sweep-tests", &format!("{SHARD_TESTS} --skip {MANUAL_TESTS}"))
+        Step::new("mix", Simulation, "sim"),
+        simulation_tests("simulation", &format!("--skip {others}")),
+        simulation_tests("sweep-tests", &format!("{SHARD_TESTS} --skip {MANUAL_TESTS}"))
             .part_of(&["simulation"]),
-        simulation_tests(graph, "manual-sim", MANUAL_TESTS).reading(paths(PAGES)).part_of(&[
+        simulation_tests("manual-sim", MANUAL_TESTS).part_of(&[
             "simulation",
             "sweep-tests",
             "manual",
         ]),
-        model_tests(graph, "model", "--skip large_models"),
-        Step::new("model-command", Simulation, "model put-get session", graph.library("model"))
-            .part_of(&["model"]),
-        loom(graph, "loom", "loom"),
-        libfuzzer(graph),
-        Step::tests("async", Async, &async_tests, graph.all_targets("async-example")),
+        model_tests("model", "--skip large_models"),
+        Step::new("model-command", Simulation, "model put-get session").part_of(&["model"]),
+        loom("loom", "loom"),
+        libfuzzer(),
+        Step::tests("async", Async, &async_tests),
     ]
 }
 
 /// The checks that repeat another at a larger size, and those that need a build of their own.
-fn long_tier(graph: &Graph) -> Vec<Step> {
-    let sweep = |name, command| Step::new(name, Simulation, command, graph.library("sim"));
-    let tests = |name, args: &str| Step::tests(name, Last, args, graph.all_code());
+fn long_tier() -> Vec<Step> {
+    let sweep = |name, command| Step::new(name, Simulation, command);
+    let tests = |name, args: &str| Step::tests(name, Last, args);
     let ignored = |name, program: &str, filter: &str| {
         tests(name, &format!("{OPTIMIZED} --test {program} -- --ignored --nocapture {filter}"))
     };
@@ -272,19 +234,18 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
     let package = "package --quiet --allow-dirty -p harness -p hooks -p programs -p sim-flaky -p sim-history -p sim-image -p sim-linux";
 
     vec![
-        simulation_tests(graph, "sweep-levels", &SWEEP_TESTS.join(" "))
+        simulation_tests("sweep-levels", &SWEEP_TESTS.join(" "))
             .part_of(&["simulation", "sweep-tests"]),
-        simulation_tests(graph, "campaigns-sim", "--ignored campaign")
+        simulation_tests("campaigns-sim", "--ignored campaign")
             .part_of(&["simulation", "campaigns"]),
-        model_tests(graph, "model-large", "large_models").part_of(&["model"]),
+        model_tests("model-large", "large_models").part_of(&["model"]),
         // The mix has the seeds below 240.
         sweep("sweep", "sim --from 240 --seeds 760"),
         sweep("focused", "sim --focused --seeds 4000"),
         sweep("servers", "sim --world full --seeds 400"),
-        Step::new("bugs", Simulation, "sim bugs --quick", graph.all_code()),
-        loom(graph, "loom-deep", "loom").env("LOOM_DEEP", "1"),
-        filtered(graph, "clients-rust", Last, &["real_clients"], CLIENT_TESTS)
-            .reading(paths([CLIENTS_PAGE]))
+        Step::new("bugs", Simulation, "sim bugs --quick"),
+        loom("loom-deep", "loom").env("LOOM_DEEP", "1"),
+        filtered("clients-rust", Last, &["real_clients"], CLIENT_TESTS)
             .part_of(&["processes", "clients"]),
         tests("campaigns", &format!("{OPTIMIZED} --test * -- --ignored campaign"))
             .part_of(&["processes"]),
@@ -296,27 +257,24 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("benchmarks", "walkthrough", "benchmark_").part_of(&["processes", "commands"]),
         ignored("bug-commands", "walkthrough", "planted_").part_of(&["processes", "commands"]),
         // `clippy-loom` has the same features, and `doc` the same crates, with other flags.
-        Step::clippy("clippy-core", Lints, "-p kv --no-default-features", graph.library("kv")),
+        Step::clippy("clippy-core", Lints, "-p kv --no-default-features"),
         // Editors build the simulation without its flag.
-        Step::clippy("clippy-workspace", Lints, "--workspace --all-targets", graph.all_code()),
-        Step::new("doc-sim", SimulationLints, &doc, graph.library("model"))
-            .env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
+        Step::clippy("clippy-workspace", Lints, "--workspace --all-targets"),
+        Step::new("doc-sim", SimulationLints, &doc).env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),
         // The other steps give each package the features that its neighbors enable.
-        Step::new("standalone", Last, "check --quiet -p kv", graph.all_code())
+        Step::new("standalone", Last, "check --quiet -p kv")
             .then("check --quiet -p harness --tests --examples"),
-        Step::new("package", Last, package, graph.all_code()),
-        ignored("deb", "operations", "packaging::debian::").reading(paths(PAGES)),
+        Step::new("package", Last, package),
+        ignored("deb", "operations", "packaging::debian::"),
         ignored("wheel", "operations", "packaged_"),
         ignored("manifests", "operations", "::manifests_"),
         ignored("slurm", "operations", "packaging::sweeps::slurm::"),
         ignored("upgrade", "compatibility", "upgrade::"),
         tests("third-party", &third_party).part_of(&["unmodified"]),
-        ignored("found-bugs", "servers", "found_bugs::")
-            .reading(paths(PAGES))
-            .part_of(&["unmodified"]),
-        ignored("stacks", "servers", "stacks::").reading(paths(PAGES)),
-        ignored("images", "programs", "images::").reading(paths(["sim/programs/examples"])),
-        ignored("gdb", "programs", "gdb::").reading(paths(["sim/programs/examples"])),
+        ignored("found-bugs", "servers", "found_bugs::").part_of(&["unmodified"]),
+        ignored("stacks", "servers", "stacks::"),
+        ignored("images", "programs", "images::"),
+        ignored("gdb", "programs", "gdb::"),
         ignored("aged", "programs", "background::"),
         ignored("cpython", "programs", "cpython::"),
         ignored("suites", "programs", "suites::"),
@@ -326,7 +284,7 @@ fn long_tier(graph: &Graph) -> Vec<Step> {
         ignored("agreement-all", "programs", "agreement::all_").part_of(&["agreement"]),
         tests("async-libs", &format!("{ASYNC} --tests -- raft:: grpc:: libraries::"))
             .part_of(&["async"]),
-        ignored("tokio-newest", "compatibility", "newest_tokio::").never_cached(),
+        ignored("tokio-newest", "compatibility", "newest_tokio::"),
         tests("async-flag", "-p harness --features async --lib service::"),
     ]
 }

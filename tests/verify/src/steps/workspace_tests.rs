@@ -2,7 +2,6 @@
 //! group `quick` of the default tier, and the rest is in `--all`.
 
 use crate::{
-    inputs::{Graph, Inputs, PAGES},
     packages::{Kind, Membership, Package, Target},
     step::{Lane, Step, Tier},
 };
@@ -16,7 +15,7 @@ pub const WORKSPACE: &str = "--workspace --exclude sim --exclude pipes --exclude
 pub const OPTIMIZED: &str =
     "--config .cargo/optimized.toml --workspace --exclude sim --exclude pipes --exclude model";
 
-/// The tests that read the manual. They have their own steps, so that an edit to a page reruns no others.
+/// The tests that read the manual. They have their own steps, so that `--only manual` checks an edit to a page.
 pub const MANUAL_TESTS: &str = "manual_";
 /// The tests that are ignored only to keep plain `cargo test` quick and quiet.
 const SLOW_TESTS: &str = "--ignored --skip campaign --skip chromium_ --skip scripts_pass_";
@@ -40,65 +39,55 @@ const DIVIDED_TEST_PROGRAMS: [&str; 6] =
     ["source", "real_clients", "real_nodes", "samples", "servers", "verification"];
 
 /// Returns the steps of both tiers.
-pub fn all(graph: &Graph) -> Vec<Step> {
-    let mut steps: Vec<_> =
-        members(graph).filter_map(|package| unit_tests(graph, package)).collect();
-    for (package, program) in test_programs(graph) {
+pub fn all(packages: &[Package]) -> Vec<Step> {
+    let mut steps: Vec<_> = members(packages).filter_map(unit_tests).collect();
+    for (package, program) in test_programs(packages) {
         if !DIVIDED_TEST_PROGRAMS.contains(&program.name.as_str()) {
-            steps.push(test_program(graph, package, program));
+            steps.push(test_program(package, program));
         }
     }
 
-    steps.extend(samples(graph));
-    steps.extend(slow_tests(graph).map(|step| Step { tier: Tier::All, ..step }));
+    steps.extend(samples());
+    steps.extend(slow_tests().map(|step| Step { tier: Tier::All, ..step }));
     steps
 }
 
-fn members(graph: &Graph) -> impl Iterator<Item = &Package> {
-    graph.packages.iter().filter(|package| {
+fn members(packages: &[Package]) -> impl Iterator<Item = &Package> {
+    packages.iter().filter(|package| {
         package.membership != Membership::OtherWorkspace
             && !SIMULATED_PACKAGES.contains(&package.name.as_str())
     })
 }
 
-fn test_programs(graph: &Graph) -> impl Iterator<Item = (&Package, &Target)> {
-    let targets = members(graph)
+fn test_programs(packages: &[Package]) -> impl Iterator<Item = (&Package, &Target)> {
+    let targets = members(packages)
         .flat_map(|package| package.targets.iter().map(move |target| (package, target)));
     // loom's program is empty without its flag.
     targets.filter(|(_, target)| target.kind == Kind::Test && target.name != "interleavings")
 }
 
-pub fn test_program_names(graph: &Graph) -> Vec<&str> {
-    test_programs(graph).map(|(_, program)| program.name.as_str()).collect()
-}
-
-/// Returns the inputs of the unit and doc tests of the default members.
-fn default_libraries(graph: &Graph) -> Inputs {
-    let packages = members(graph).filter(|package| package.membership == Membership::Default);
-    packages.map(|package| graph.unit_tests(&package.name)).fold(Inputs::default(), Inputs::union)
+pub fn test_program_names(packages: &[Package]) -> Vec<&str> {
+    test_programs(packages).map(|(_, program)| program.name.as_str()).collect()
 }
 
 /// Returns a step that runs the tests that a filter selects from some test programs, with optimization.
-pub fn filtered(graph: &Graph, name: &str, lane: Lane, programs: &[&str], filter: &str) -> Step {
+pub fn filtered(name: &str, lane: Lane, programs: &[&str], filter: &str) -> Step {
     let targets: Vec<_> = programs.iter().map(|program| format!("--test {program}")).collect();
-    let inputs = programs.iter().map(|program| graph.test_program(program));
-    let inputs = inputs.fold(Inputs::default(), Inputs::union);
-
     let args = format!("{OPTIMIZED} {} -- {filter}", targets.join(" "));
-    Step { build: OPTIMIZED, targets, ..Step::tests(name, lane, &args, inputs) }
+    Step { build: OPTIMIZED, targets, ..Step::tests(name, lane, &args) }
 }
 
 /// Like [`filtered`], for one program in the build of plain `cargo test`.
-fn quick(graph: &Graph, name: &str, lane: Lane, program: &str, filter: &str) -> Step {
+fn quick(name: &str, lane: Lane, program: &str, filter: &str) -> Step {
     let target = format!("--test {program}");
     let args = format!("{target} -- {filter}");
 
-    let step = Step::tests(name, lane, &args, graph.test_program(program));
+    let step = Step::tests(name, lane, &args);
     Step { targets: vec![target], ..step }.part_of(&["quick", "processes"])
 }
 
 /// Returns the step for the unit tests of a package, if it has any.
-fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
+fn unit_tests(package: &Package) -> Option<Step> {
     let Package { name, targets, membership, .. } = package;
     let argument = |target: &Target| match target.kind {
         Kind::Library => Some("--lib".into()),
@@ -111,12 +100,6 @@ fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
         return None;
     }
 
-    let inputs = match name.as_str() {
-        "planted" => graph.unit_tests(name).with(["sim/store/bugs"]),
-        // Its tests compare the inputs of the steps with what the code reads.
-        "verify" => graph.all_code(),
-        _ => graph.unit_tests(name),
-    };
     let (tier, build, part_of): (_, _, &[_]) = match membership {
         Membership::Default => (Tier::Default, "", &["quick", "unit"]),
         _ => (Tier::All, WORKSPACE, &["unit"]),
@@ -124,45 +107,42 @@ fn unit_tests(graph: &Graph, package: &Package) -> Option<Step> {
 
     let runner = format!("target.'cfg(all())'.runner=['tests/verify/only-package.sh','{name}']");
     let args = format!("{build} {} --config {runner}", targets.join(" "));
-    let step = Step::tests(&format!("unit-{name}"), Lane::Tests, &args, inputs);
+    let step = Step::tests(&format!("unit-{name}"), Lane::Tests, &args);
     Some(Step { tier, build, targets, part_of, ..step })
 }
 
-fn test_program(graph: &Graph, package: &Package, program: &Target) -> Step {
+fn test_program(package: &Package, program: &Target) -> Step {
     let name = format!("test-{}", program.name.replace('_', "-"));
     let mut filter = format!("--skip {MANUAL_TESTS}");
     if program.name == "programs" {
         filter.extend(REST_OF_PROGRAMS.map(|module| format!(" --skip {module}")));
     }
     if package.membership == Membership::Default && program.is_tested {
-        return quick(graph, &name, Lane::Tests, &program.name, &filter);
+        return quick(&name, Lane::Tests, &program.name, &filter);
     }
 
-    let mut step = filtered(graph, &name, Lane::Tests, &[&program.name], &filter);
-    if program.name == "project" {
-        step = step.reading(Inputs::default().with(PAGES));
-    }
+    let step = filtered(&name, Lane::Tests, &[&program.name], &filter);
     Step { tier: Tier::All, ..step }.part_of(&["processes"])
 }
 
 /// The rest of plain `cargo test`.
-fn samples(graph: &Graph) -> [Step; 4] {
-    let engine = |name, filter| quick(graph, name, Lane::Last, "samples", filter);
+fn samples() -> [Step; 4] {
+    let engine = |name, filter| quick(name, Lane::Last, "samples", filter);
     [
-        quick(graph, "real-nodes", Lane::Tests, "real_nodes", ""),
-        engine("mix-sample", "engine_simulation").reading(graph.library("sim")),
-        engine("model-sample", "engine_model").reading(graph.library("model")),
-        engine("loom-sample", "engine_loom").reading(graph.test_program("interleavings")),
+        quick("real-nodes", Lane::Tests, "real_nodes", ""),
+        engine("mix-sample", "engine_simulation"),
+        engine("model-sample", "engine_model"),
+        engine("loom-sample", "engine_loom"),
     ]
 }
 
-fn slow_tests(graph: &Graph) -> [Step; 5] {
-    let of_program = |name, program| filtered(graph, name, Lane::Tests, &[program], SLOW_TESTS);
+fn slow_tests() -> [Step; 5] {
+    let of_program = |name, program| filtered(name, Lane::Tests, &[program], SLOW_TESTS);
     // To optimize the unit tests would take longer than to run them as they are.
     let unit_tests = format!("--lib -- {SLOW_TESTS}");
     let rest = format!("{} --skip {MANUAL_TESTS}", REST_OF_PROGRAMS.join(" "));
     [
-        Step::tests("slow-unit", Lane::Tests, &unit_tests, default_libraries(graph)).part_of(&[
+        Step::tests("slow-unit", Lane::Tests, &unit_tests).part_of(&[
             "unit",
             "unit-kv",
             "unit-harness",
@@ -172,10 +152,10 @@ fn slow_tests(graph: &Graph) -> [Step; 5] {
             "unit-sim-image",
             "unit-sim-linux",
         ]),
-        Step::tests("doctest", Lane::Tests, "--doc", default_libraries(graph)),
+        Step::tests("doctest", Lane::Tests, "--doc"),
         of_program("slow-harness", "harness").part_of(&["processes", "test-harness"]),
         of_program("slow-corpora", "corpora").part_of(&["processes", "test-corpora"]),
-        filtered(graph, "programs-rest", Lane::Tests, &["programs"], &rest)
+        filtered("programs-rest", Lane::Tests, &["programs"], &rest)
             .part_of(&["processes", "test-programs"]),
     ]
 }
