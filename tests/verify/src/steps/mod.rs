@@ -11,7 +11,8 @@ use crate::{
     step::{
         Evidence,
         Lane::{
-            Async, Fuzzer, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests, Tools,
+            self, Async, Fuzzer, Last, Lints, Loom, Simulation, SimulationLints, Source, Tests,
+            Tools,
         },
         Step, Tier, clippy,
     },
@@ -49,9 +50,8 @@ const SWEEP_TESTS: [&str; 3] = [
     "unusual_membership_changes_pass",
 ];
 
-/// The steps that are defined with those of `--all`, but do not fit in CI's 55 minutes. CI still lints their code.
-const DEFERRED_TO_LONG: [&str; 21] = [
-    "async",
+/// The steps that are defined with those of `--all`, but do not fit in CI's 45 minutes. CI still lints their code.
+const DEFERRED_TO_LONG: [&str; 20] = [
     "clients",
     "commands",
     "doc",
@@ -115,6 +115,12 @@ fn libfuzzer() -> Step {
     Step::new("libfuzzer", Fuzzer, &install).then(FUZZ_RUN).evidence(Evidence::FuzzedInputs)
 }
 
+fn fuzz_lints(name: &str, lane: Lane, args: &str) -> Step {
+    let args = format!("--locked --manifest-path fuzz/Cargo.toml {args}");
+    // Nothing is linked, so libFuzzer's C++ sources need not be compiled.
+    Step::clippy(name, lane, &args).env("CUSTOM_LIBFUZZER_PATH", "/dev/null")
+}
+
 /// The checks that compile neither the store nor the harness.
 fn source_checks() -> Vec<Step> {
     // With `--all`, cargo would format the main workspace again.
@@ -130,16 +136,11 @@ fn source_checks() -> Vec<Step> {
 
 /// The checks of every build that generate no code.
 fn lints() -> Vec<Step> {
-    let fuzz = |name, lane, args: &str| {
-        let args = format!("--locked --manifest-path fuzz/Cargo.toml {args}");
-        // Nothing is linked, so libFuzzer's C++ sources need not be compiled.
-        Step::clippy(name, lane, &args).env("CUSTOM_LIBFUZZER_PATH", "/dev/null")
-    };
-
     // The dev profile is the one that `fuzz` has too. `cargo sim bugs --check` also reuses these dependencies.
     let checked = format!("--config {MADSIM} --target-dir target/sim");
     let simulated = format!("{checked} {SIMULATED}");
     let simulated_targets = format!("{checked} --bin cluster --bin scenario --bin raft");
+    let async_features = "--no-default-features --features async-example/libraries";
 
     // Naming an example gives the dependencies their test features.
     let doc = "doc --quiet --no-deps --workspace --all-features --lib --bins --example client";
@@ -148,12 +149,16 @@ fn lints() -> Vec<Step> {
         Step::clippy("clippy", Lints, &format!("{WORKSPACE} --all-targets"))
             .then(&clippy(&format!("{WORKSPACE} --test *"))),
         Step::new("doc", Lints, doc).env("RUSTDOCFLAGS", "-D warnings"),
-        fuzz("fuzz", Lints, "--target-dir target --all-features"),
+        fuzz_lints("fuzz", Lints, "--target-dir target"),
         Step::clippy("clippy-sim", SimulationLints, &format!("{simulated} --all-targets")),
-        fuzz("fuzz-sim", SimulationLints, &simulated_targets).part_of(&["fuzz"]),
+        fuzz_lints("fuzz-sim", SimulationLints, &simulated_targets).part_of(&["fuzz"]),
         Step::new("patches", SimulationLints, "sim bugs --check"),
         Step::clippy("clippy-loom", Loom, LOOM),
-        Step::clippy("clippy-async", Async, &format!("{ASYNC} --workspace --all-targets")),
+        Step::clippy(
+            "clippy-async",
+            Async,
+            &format!("{ASYNC} --workspace --all-targets {async_features}"),
+        ),
     ]
 }
 
@@ -258,6 +263,11 @@ fn long_tier() -> Vec<Step> {
         ignored("bug-commands", "walkthrough", "planted_").part_of(&["processes", "commands"]),
         // `clippy-loom` has the same features, and `doc` the same crates, with other flags.
         Step::clippy("clippy-core", Lints, "-p kv --no-default-features"),
+        // For one small target each, these two check all the crates of `programs` again.
+        fuzz_lints("fuzz-readers", Lints, "--target-dir target --features programs --bin readers")
+            .part_of(&["fuzz"]),
+        Step::clippy("clippy-async-programs", Async, &format!("{ASYNC} --all-targets"))
+            .part_of(&["clippy-async"]),
         // Editors build the simulation without its flag.
         Step::clippy("clippy-workspace", Lints, "--workspace --all-targets"),
         Step::new("doc-sim", SimulationLints, &doc).env("RUSTDOCFLAGS", "-D warnings --cfg madsim"),

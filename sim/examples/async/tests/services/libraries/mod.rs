@@ -3,6 +3,7 @@
 mod chitchat;
 mod cost;
 mod leveldb;
+#[cfg(feature = "programs")]
 mod program;
 mod redb;
 mod tarpc;
