@@ -210,7 +210,7 @@ fn row(test: Test, rounds: &[Vec<Measurement>]) -> String {
 
 pub fn run(options: Options) -> Result<()> {
     if let Some(port) = options.limit {
-        return null_server::serve(port, Some(options.threads.into()));
+        return null_server::serve(port, options.threads.into());
     }
 
     let (pairs, operations) =

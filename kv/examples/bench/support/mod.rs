@@ -24,7 +24,7 @@ pub use self::{
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Default limit on any wait.
+/// The limit on any wait.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Operations per second, CPU time of all server processes per operation, and p99 latency.
@@ -52,25 +52,15 @@ pub fn retry<T>(mut operation: impl FnMut() -> Result<T>) -> Result<T> {
     operation()
 }
 
-/// Polls a condition with the default timeout and interval.
-pub fn wait_until(description: &str, condition: impl FnMut() -> bool) -> Result<()> {
-    poll(TIMEOUT, Duration::from_millis(20), description, condition)
-}
-
-/// Checks a condition every `interval` until it holds or `timeout` expires.
-pub fn poll(
-    timeout: Duration,
-    interval: Duration,
-    description: &str,
-    mut condition: impl FnMut() -> bool,
-) -> Result<()> {
-    let deadline = Instant::now() + timeout;
+/// Polls a condition until it holds, or the timeout expires.
+pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         if Instant::now() > deadline {
-            let seconds = timeout.as_secs();
+            let seconds = TIMEOUT.as_secs();
             return Err(format!("timed out after {seconds} s waiting until {description}").into());
         }
-        sleep(interval);
+        sleep(Duration::from_millis(20));
     }
     Ok(())
 }

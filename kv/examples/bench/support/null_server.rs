@@ -11,10 +11,8 @@ use tokio::{
 
 use super::Result;
 
-/// Serves until killed. GET returns the last value written, whatever its key. `workers` defaults to a node's default.
-pub fn serve(port: u16, workers: Option<usize>) -> Result<()> {
-    let cores = std::thread::available_parallelism()?.get();
-    let workers = workers.unwrap_or(cores.saturating_sub(1).max(1));
+/// Serves until killed. GET returns the last value written, whatever its key.
+pub fn serve(port: u16, workers: usize) -> Result<()> {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(workers).enable_all().build()?;
 

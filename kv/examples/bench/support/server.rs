@@ -127,12 +127,6 @@ impl Server {
         self.ports[0]
     }
 
-    /// Kills the last process.
-    pub fn kill_last(&mut self) {
-        self.ports.pop();
-        self.processes.pop();
-    }
-
     /// Returns the CPU time that all processes have used so far, in microseconds.
     pub fn cpu_us(&self) -> Result<f64> {
         self.processes.iter().map(Process::cpu_us).sum()
