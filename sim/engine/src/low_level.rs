@@ -1,4 +1,4 @@
-//! The engine below [`Sim`](crate::Sim). Most tests need none of it.
+//! The engine below `Sim`. Most tests need none of it.
 //!
 //! Implement these traits yourself for monitors that see every message and journal entry, or for a real write-ahead log on a
 //! [`disk`] with torn writes and corruption. `examples/lock.rs` does, and runs with [`search`](search::search).
@@ -17,29 +17,21 @@
 //! first applies a load under [`fault`]s. Then all faults heal: messages are delivered again, although links keep their
 //! base latency. The cluster must converge within the scenario's time limit, and then serve the final requests.
 
-// These are layers of the crate, so their sources lie beside the other layers. They are declared here because a private
-// module cannot be re-exported, and a glob would lose its documentation.
-#[path = "disk/mod.rs"]
-pub mod disk;
-#[path = "register.rs"]
-pub mod register;
-#[path = "run/mod.rs"]
-pub mod run;
-#[path = "story/mod.rs"]
-pub mod story;
-#[path = "world/mod.rs"]
-pub mod world;
-
 #[cfg(feature = "fuzz")]
+#[doc(inline)]
 pub use crate::explore::fuzz;
+#[doc(inline)]
 pub use crate::{
     check::{monitor, order},
+    disk,
     events::{annotation, log, trace},
     explore::{aimed, novelty, report, search, shard, shrink, swarm, sweep},
     input::{fault, plan, scenario},
     interface::{journal, system},
     record::{history, tally},
+    register, run, story,
     util::{directory::ignore_pages, panics, sort, text},
+    world,
 };
 
 /// The simulated operator: sends administrative requests, starts more processes, and detects convergence.

@@ -88,28 +88,29 @@
 //! | `hyper` | A connector and an acceptor for hyper and tonic. Implies `async` |
 //! | `model` | `Model`, on stateright |
 //! | `fuzz` | `Sim::fuzz` and `Sim::run_input` |
-//! | `lazy-engine` | Nothing. It shortens the first build of a project that uses only [`low_level`] |
 
-mod check;
-mod events;
-mod explore;
 mod generate;
-mod input;
-mod interface;
-pub mod low_level;
 #[cfg(feature = "model")]
 mod model;
 pub mod node;
-mod platform;
-mod record;
 mod runner;
 mod sim;
-pub mod specs;
-mod util;
 mod verdict;
-pub mod workload;
 
-use self::low_level::{disk, run, story, world};
+#[doc(inline)]
+pub use sim_engine::{
+    check::{linearizability, spec::Spec, violation::Violation},
+    input::{
+        date::{Date, DateError},
+        fault::FaultName,
+    },
+    low_level,
+    record::history::{Outcome, RecordedOperation},
+    specs,
+    util::{ambient::Hooks, conclusion::Conclusion, random::Random},
+    workload,
+};
+
 #[cfg(feature = "model")]
 pub use self::model::{Exploration, Model};
 #[cfg(feature = "async")]
@@ -117,36 +118,30 @@ pub use self::model::{Exploration, Model};
 pub use self::node::service::{self, net};
 #[doc(inline)]
 pub use self::{
-    check::{linearizability, spec::Spec, violation::Violation},
-    input::{
-        date::{Date, DateError},
-        fault::FaultName,
-    },
     node::{
         Failure, Input, Io, NoMessage, Node, NodeId, Nodes, RequestId, fs,
         link::{buggify, exit},
     },
-    record::history::{Outcome, RecordedOperation},
     sim::{
         Sim,
         role::{Role, Roles},
         summary::Summary,
     },
-    util::{ambient::Hooks, conclusion::Conclusion, random::Random},
 };
 
 /// The clocks and the randomness of a run with [`Hooks`], which the crate `hooks` returns in place of the C library's.
 pub mod ambient {
-    pub use crate::util::ambient::{
+    pub use sim_engine::util::ambient::{
         Escape, is_active, monotonic_clock, random_bytes, report, wall_clock,
     };
 }
 
 /// The arguments of [`Sim::main`], for a command line that embeds them in its own.
 pub mod arguments {
-    pub use crate::{
-        sim::arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs, story_time},
-        util::duration::{parse_duration, parse_seconds_or_duration},
+    pub use sim_engine::util::duration::{parse_duration, parse_seconds_or_duration};
+
+    pub use crate::sim::arguments::{
+        Command, Invocation, ReplayArgs, Source, SweepArgs, story_time,
     };
 }
 
@@ -160,7 +155,7 @@ pub mod guest {
 
 /// SIGINT and SIGTERM, which request that a command end in good order.
 pub mod interrupt {
-    pub use crate::util::interrupt::{
+    pub use sim_engine::util::interrupt::{
         DebuggerGuard, Signal, SignalGuard, catch_signals, received, yield_to_debugger,
     };
 }
@@ -175,7 +170,7 @@ pub mod reporting {
 
 /// The run of a [shard](low_level::shard) that another process may continue, and the distinct failures of a merge.
 pub mod sharding {
-    pub use crate::explore::{
+    pub use sim_engine::explore::{
         distinct::distinct_failures,
         shard::run::{ShardEnd, ShardRun},
     };
@@ -183,5 +178,5 @@ pub mod sharding {
 
 /// The parts of a watchdog, which detects a step that never returns. Its owner sets the limits and the response.
 pub mod watchdog {
-    pub use crate::util::watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist};
+    pub use sim_engine::util::watchdog::{POLL_INTERVAL, Registration, StallTimer, Watchlist};
 }

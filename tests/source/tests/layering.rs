@@ -59,10 +59,11 @@ const LAYERS: [(&str, &str, &str); 15] = [
         "adapter coverage exemptions reference watchdog < scenario < text < checklist < system < generate properties < invariants operator < servers < judge runner < commands story < bin",
     ),
     (
-        "sim/harness/src",
+        "sim/engine/src",
         "",
-        "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < node register < generate verdict < runner < model sim < low_level",
+        "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < register < low_level",
     ),
+    ("sim/harness/src", "", "node < generate verdict < runner < model sim"),
     (
         "sim/programs/src",
         "",
@@ -88,9 +89,10 @@ const LAYERS: [(&str, &str, &str); 15] = [
     ("sim/linux/src", "syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.
-const PACKAGES: [&str; 19] = [
+const PACKAGES: [&str; 20] = [
     "kv/src",
     "sim/store/src",
+    "sim/engine/src",
     "sim/harness/src",
     "sim/hooks/src",
     "sim/store/pipes/src",
@@ -115,7 +117,7 @@ const FORBIDDEN_CRATES: [&str; 4] = ["kv", "sim", "model", "madsim"];
 const CARRIERS: [(&str, &[&str]); 3] = [
     ("body.name() ==", &[]),
     ("KEY_PREFIX", &["sim/store/src/scenario/conditional.rs"]),
-    ("\"annotation\"", &["sim/harness/src/events/annotation.rs"]),
+    ("\"annotation\"", &["sim/engine/src/events/annotation.rs"]),
 ];
 /// The maximum length of a file before its tests.
 const MAX_FILE_LINES: usize = 500;
@@ -324,7 +326,7 @@ fn kv_modules_import_only_allowed_modules() {
 
 #[test]
 fn harness_and_tools_do_not_import_what_they_test() {
-    for dir in ["sim/harness", "sim/store/planted"] {
+    for dir in ["sim/engine", "sim/harness", "sim/store/planted"] {
         let manifest = fs::read_to_string(root().join(dir).join("Cargo.toml")).unwrap();
         let depends =
             |name: &&str| manifest.lines().any(|line| line.starts_with(&format!("{name}.")));
@@ -369,10 +371,11 @@ fn directories_import_only_from_lower_layers() {
 /// The crate root re-exports modules of every layer, so an import through it would escape the other tests.
 #[test]
 fn harness_imports_bypass_the_crate_root() {
-    let files = package("sim/harness/src");
-    for (path, source_file) in files.values() {
-        for import in source_file.imported.iter().filter(|import| !import.is_empty()) {
-            assert!(files.contains_key(&import[..1]), "{path:?} imports {}", import.join("::"));
+    for files in ["sim/engine/src", "sim/harness/src"].map(package) {
+        for (path, source_file) in files.values() {
+            for import in source_file.imported.iter().filter(|import| !import.is_empty()) {
+                assert!(files.contains_key(&import[..1]), "{path:?} imports {}", import.join("::"));
+            }
         }
     }
 }

@@ -3,21 +3,21 @@
 use super::violation::Violation;
 
 /// The prefix under which a tally counts the runs that have had one.
-pub(crate) const KNOWN_FAILURE: &str = "known failure ";
+pub const KNOWN_FAILURE: &str = "known failure ";
 
 #[derive(Clone, Debug)]
-pub(crate) struct KnownFailure {
-    pub(crate) property: String,
+pub struct KnownFailure {
+    pub property: String,
     /// A part of its message.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl KnownFailure {
-    pub(crate) fn matches(&self, violation: &Violation) -> bool {
+    pub fn matches(&self, violation: &Violation) -> bool {
         violation.property == self.property && violation.what.contains(&self.text)
     }
 
-    pub(crate) fn counter(&self) -> String {
+    pub fn counter(&self) -> String {
         let text =
             if self.text.is_empty() { String::new() } else { format!(" with {:?}", self.text) };
         format!("{KNOWN_FAILURE}{:?}{text}", self.property)

@@ -1,6 +1,6 @@
 //! Checkers of histories, which need no simulator, and their violations.
 
-pub(crate) mod known_failure;
+pub mod known_failure;
 pub mod linearizability;
 pub mod monitor;
 pub mod order;

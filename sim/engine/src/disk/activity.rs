@@ -22,7 +22,7 @@ struct Writes {
 
 /// A node's file operations since the simulation last collected them.
 #[derive(Default)]
-pub(crate) struct Activity {
+pub struct Activity {
     pub(crate) hash: u64,
     /// A line for each operation, and the story's shorter version. Both are empty unless the run keeps its text.
     pub(crate) log: Vec<String>,

@@ -4,7 +4,7 @@
 //! nothing about entries. It draws only from the random streams that it is given, so a seed always yields the same
 //! bytes.
 //!
-//! A [`Node`](crate::Node) reaches such a disk through [`fs`](crate::fs), which adds directories and `set_len`.
+//! A `Node` reaches such a disk through `fs`, which adds directories and `set_len`.
 //!
 //! # Example
 //!
@@ -79,7 +79,7 @@
 //! - *A slow disk* ([`Disk::set_latency_us`]). The simulation reads the latency, and delays each fsync by it.
 
 pub(crate) mod activity;
-pub(crate) mod base;
+pub mod base;
 mod base_lookup;
 mod content;
 pub(crate) mod crash_points;
@@ -89,7 +89,7 @@ mod file_sites;
 mod guest;
 mod handle;
 mod image;
-pub(crate) mod inode;
+pub mod inode;
 mod lengths;
 mod names;
 mod operation;
@@ -99,11 +99,11 @@ mod sector;
 mod sharing;
 mod sparse;
 mod state;
-pub(crate) mod status;
+pub mod status;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tree;
-pub(crate) mod volume;
+pub mod volume;
 mod write_back;
 
 pub use self::{

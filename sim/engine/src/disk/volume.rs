@@ -29,16 +29,16 @@ use crate::{
 
 /// The settings of a volume.
 #[derive(Clone, Copy)]
-pub(crate) struct VolumeOptions {
-    pub(crate) seed: u64,
+pub struct VolumeOptions {
+    pub seed: u64,
     /// The wall clock at the start of the run, in microseconds since the Unix epoch.
-    pub(crate) epoch_us: u64,
+    pub epoch_us: u64,
     /// The least and the greatest latency of an fsync, in microseconds.
-    pub(crate) sync_us: (u64, u64),
+    pub sync_us: (u64, u64),
     /// Whether it promises only what POSIX does, and not what ext4 adds.
-    pub(crate) is_strict: bool,
-    pub(crate) has_write_back: bool,
-    pub(crate) keeps_text: bool,
+    pub is_strict: bool,
+    pub has_write_back: bool,
+    pub keeps_text: bool,
 }
 
 /// A fault of a volume that lasts for some time.
@@ -176,7 +176,7 @@ impl VolumeState {
 
 /// The simulation's side.
 impl Volume {
-    pub(crate) fn new(options: VolumeOptions) -> Self {
+    pub fn new(options: VolumeOptions) -> Self {
         let state = VolumeState {
             tree: None,
             at_crash: None,
@@ -259,11 +259,11 @@ impl Volume {
     }
 
     /// Returns the time of the current step, in microseconds since the run began.
-    pub(crate) fn time(&self) -> u64 {
+    pub fn time(&self) -> u64 {
         self.0.now_us.load(Relaxed)
     }
 
-    pub(crate) fn set_time(&self, at_us: u64) {
+    pub fn set_time(&self, at_us: u64) {
         self.0.now_us.store(at_us, Relaxed);
     }
 
@@ -273,12 +273,12 @@ impl Volume {
         self.0.has_struck.load(Relaxed)
     }
 
-    pub(crate) fn is_used(&self) -> bool {
+    pub fn is_used(&self) -> bool {
         self.lock().tree.is_some()
     }
 
     #[inline]
-    pub(crate) fn take_activity(&self) -> Option<Activity> {
+    pub fn take_activity(&self) -> Option<Activity> {
         if !self.0.has_activity.load(Relaxed) {
             return None;
         }

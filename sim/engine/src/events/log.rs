@@ -187,12 +187,12 @@ thread_local! {
 }
 
 /// Makes the texts of this thread's logs also show journal entries, system calls, and messages in full. They then serve to compare runs.
-pub(crate) fn detail_this_thread() {
+pub fn detail_this_thread() {
     IS_DETAILED.set(true);
 }
 
 /// Makes a run whose text is not detailed, on any thread.
-pub(crate) fn without_detail<T>(run: impl FnOnce() -> T) -> T {
+pub fn without_detail<T>(run: impl FnOnce() -> T) -> T {
     let was_detailed = IS_DETAILED.replace(false);
     let result = run();
     IS_DETAILED.set(was_detailed);
@@ -200,7 +200,7 @@ pub(crate) fn without_detail<T>(run: impl FnOnce() -> T) -> T {
 }
 
 /// Returns whether the texts of this thread's logs are detailed.
-pub(crate) fn is_detailed() -> bool {
+pub fn is_detailed() -> bool {
     IS_DETAILED.get()
 }
 
@@ -232,14 +232,14 @@ impl<S: System> Log<S> {
     }
 
     /// Records an event that has no variant in [`Event`].
-    pub(crate) fn record_line(&mut self, at: u64, line: &str) {
+    pub fn record_line(&mut self, at: u64, line: &str) {
         self.events += 1;
         (at, line).hash(&mut self.hash);
         self.write_line(at, &line);
     }
 
     /// Records several actions of a node as one event, by their hash. `lines` describe them, if the log keeps its text.
-    pub(crate) fn record_digest(&mut self, at: u64, node: u32, digest: u64, lines: &[String]) {
+    pub fn record_digest(&mut self, at: u64, node: u32, digest: u64, lines: &[String]) {
         self.events += 1;
         (at, node, digest).hash(&mut self.hash);
         for line in lines {
@@ -280,7 +280,7 @@ impl<S: System> Log<S> {
     }
 
     /// Returns whether the log keeps its text and the story events.
-    pub(crate) fn keeps_text(&self) -> bool {
+    pub fn keeps_text(&self) -> bool {
         self.text.is_some()
     }
 

@@ -25,7 +25,7 @@ const INTERVAL_US: u64 = 100_000;
 
 /// The theme of an aimed run. A deep bug needs many faults of one kind in a row, and no other kind in between.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Profile {
+pub enum Profile {
     Isolations,
     Restarts,
     /// Fewer aimed faults, of any kind, beside gray failures.
@@ -34,7 +34,7 @@ pub(crate) enum Profile {
 
 impl Profile {
     /// Returns the theme of a seed. It has a stream of its own, so every caller gets the same one.
-    pub(crate) fn of(seed: u64) -> Self {
+    pub fn of(seed: u64) -> Self {
         pick(&[Self::Isolations, Self::Restarts, Self::Mixed], &mut Random::new(seed, "profile"))
     }
 

@@ -13,7 +13,7 @@ const OUTLIVING_STATE: &str =
     "state that outlives a run, or a check that depends on something outside the harness";
 /// The number of further runs in which to look for the first differing event.
 const ATTEMPTS: usize = 5;
-pub(crate) const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
+pub const CAUSES: &str = "The usual causes are random numbers from outside the harness (thread_rng), the iteration order of \
      a HashMap or HashSet, the system time, threads, and state that outlives a run. \
     With `Sim::hooks` the first three follow the seed, but not a hasher or a generator that is seeded from addresses, such as \
     the hashers of hashbrown, foldhash and ahash.";
@@ -22,7 +22,7 @@ const CAUSES_IN_PROGRAMS: &str = "The usual causes are a file of the host that c
     for long without a system call. `replay` compares the calls of its runs, and names the first that differs.";
 
 /// Replaces the usual causes in a violation with those of unmodified programs.
-pub(crate) fn explain_for_programs(violation: &mut Violation) {
+pub fn explain_for_programs(violation: &mut Violation) {
     violation.what = violation.what.replace(CAUSES, CAUSES_IN_PROGRAMS);
 }
 
@@ -42,7 +42,7 @@ struct Rerun {
 /// Repeats a run that had the log hash `hash` and ended with `violation`, and returns the violation to report. `rerun`
 /// takes `keep_text`. If the runs differ, the result keeps the original violation, and adds where they diverge.
 /// `first_text` is the detailed log of the first run, if it was kept.
-pub(crate) fn recheck<S: HasProperties>(
+pub fn recheck<S: HasProperties>(
     hash: u64,
     violation: Option<Violation>,
     first_text: Option<String>,

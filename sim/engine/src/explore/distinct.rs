@@ -3,7 +3,7 @@
 use super::{shrink::is_same_failure, sweep::Failed};
 
 /// The maximum number of distinct failures that a sweep reports. Shrinking is costly.
-pub(crate) const MAX_FAILURES: usize = 10;
+pub const MAX_FAILURES: usize = 10;
 
 /// Returns the first seed of each of the first ten distinct failures, with the number of seeds that have that failure.
 pub fn distinct_failures(failed: &[Failed]) -> Vec<(&Failed, u64)> {

@@ -1,5 +1,5 @@
-//! Coverage-guided fuzzing: decodes a fuzzer's bytes into a [`Plan`]. For a [`Node`](crate::Node), call
-//! [`Sim::fuzz`](crate::Sim::fuzz) instead.
+//! Coverage-guided fuzzing: decodes a fuzzer's bytes into a [`Plan`]. For a `Node`, call
+//! `Sim::fuzz` instead.
 //!
 //! The first eight bytes are a seed, so the fuzzer can reach whatever the generator draws. Every further eight are one edit of
 //! that seed's plan: of a request, a fault, an administrative operation or the fate of a message. Edits have a fixed size, so a

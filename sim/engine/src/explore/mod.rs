@@ -1,12 +1,12 @@
 //! Exploration: generates scenarios, runs many of them, and shrinks those that fail.
 
 pub mod aimed;
-pub(crate) mod determinism;
-pub(crate) mod distinct;
+pub mod determinism;
+pub mod distinct;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 pub mod novelty;
-pub(crate) mod offsets;
+pub mod offsets;
 pub mod report;
 pub mod search;
 pub mod shard;

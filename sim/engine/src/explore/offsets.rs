@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 /// Seeds finish nearly in order, so the set is a prefix and a few more.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Offsets {
+pub struct Offsets {
     /// The set has all lower offsets, and not this one.
     first_missing: u64,
     later: BTreeSet<u64>,
 }
 
 impl Offsets {
-    pub(crate) fn first_missing(&self) -> u64 {
+    pub fn first_missing(&self) -> u64 {
         self.first_missing
     }
 

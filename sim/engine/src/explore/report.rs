@@ -34,7 +34,7 @@ pub fn table(swept: &SweepResult, missing: &[String], width: usize) -> String {
 }
 
 /// Like [`table`], with the faults named as the stories of this style name them.
-pub(crate) fn table_in_style(
+pub fn table_in_style(
     swept: &SweepResult,
     missing: &[String],
     width: usize,

@@ -36,7 +36,7 @@ pub fn features<T: Clone>(all: &[T], random: &mut Random) -> Vec<T> {
     all.iter().filter(|_| random.random_bool(share)).cloned().collect()
 }
 
-pub(crate) fn link(random: &mut Random) -> Link {
+pub fn link(random: &mut Random) -> Link {
     let latencies = [(50, 200), (500, 5_000), (1_000, 20_000), (100, 60_000), (100, 100_000)];
     let latency_us = pick(&latencies, random);
     let max_loss = pick(&[100, 400], random);

@@ -129,14 +129,14 @@ pub fn sweep<S: HasProperties>(
 
 /// The party that checks whether seeds repeat.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Reruns {
+pub enum Reruns {
     BySweep,
     ByCaller,
 }
 
 /// The response of a sweep to SIGINT or SIGTERM, if the process catches them.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum OnSignal {
+pub enum OnSignal {
     Continue,
     /// It starts no seed, and counts those that are running.
     FinishSeeds,
@@ -146,35 +146,35 @@ pub(crate) enum OnSignal {
 
 /// A sweep that may be unfinished.
 #[derive(Clone, Default)]
-pub(crate) struct SweepState {
-    pub(crate) swept: SweepResult,
+pub struct SweepState {
+    pub swept: SweepResult,
     /// The seeds that have had all their runs.
-    pub(crate) finished: Offsets,
+    pub finished: Offsets,
     /// The signal that has kept it from its end.
-    pub(crate) interrupted_by: Option<Signal>,
+    pub interrupted_by: Option<Signal>,
 }
 
 /// Runs a seed. The second argument is `keep_text`.
-pub(crate) type SeedRun<'a, S> = &'a (dyn Fn(u64, bool) -> Verdict<S> + Sync);
+pub type SeedRun<'a, S> = &'a (dyn Fn(u64, bool) -> Verdict<S> + Sync);
 /// Receives the state after a seed, and that seed's failure. An error ends the sweep.
 pub(crate) type SeedObserver<'a> =
     &'a (dyn Fn(&SweepState, Option<&Failed>) -> std::io::Result<()> + Sync);
 
 /// The means to continue, observe and end a sweep.
-pub(crate) struct Control<'a> {
+pub struct Control<'a> {
     /// Once the caller has reported a hung seed and set this, no seed starts, and the process goes on.
-    pub(crate) is_abandoned: &'a AtomicBool,
+    pub is_abandoned: &'a AtomicBool,
     /// No seed but the first starts after this time, of which `earlier` has spent a part.
-    pub(crate) time_limit: Option<Duration>,
-    pub(crate) reruns: Reruns,
-    pub(crate) on_signal: OnSignal,
+    pub time_limit: Option<Duration>,
+    pub reruns: Reruns,
+    pub on_signal: OnSignal,
     /// The state from which the sweep continues.
-    pub(crate) earlier: &'a SweepState,
-    pub(crate) on_seed: SeedObserver<'a>,
+    pub earlier: &'a SweepState,
+    pub on_seed: SeedObserver<'a>,
 }
 
 /// Like [`sweep`]. Each seed has all of `runs` in turn. Those after the first count as in [`add_later_pass`].
-pub(crate) fn controlled_sweep<S: HasProperties>(
+pub fn controlled_sweep<S: HasProperties>(
     config: &Sweep,
     runs: &[SeedRun<'_, S>],
     control: &Control<'_>,
@@ -378,8 +378,8 @@ impl RunSummary {
 }
 
 /// A sweep reruns its first seeds, and then one in every interval, to check that they are deterministic.
-pub(crate) const FIRST_RERUNS: u64 = 3;
-pub(crate) const RERUN_INTERVAL: u64 = 100;
+pub const FIRST_RERUNS: u64 = 3;
+pub const RERUN_INTERVAL: u64 = 100;
 
 /// Runs a seed, saves its log if the sweep keeps logs, and may check its determinism. Also returns the CPU time of the
 /// first run.
@@ -436,7 +436,7 @@ fn add_seed(total: &mut SweepResult, seed: u64, summary: &RunSummary) {
 }
 
 /// Adds the result of another pass over the same seeds.
-pub(crate) fn add_later_pass(swept: &mut SweepResult, later: SweepResult) {
+pub fn add_later_pass(swept: &mut SweepResult, later: SweepResult) {
     // The sort is stable, so a seed that fails in both passes keeps the failure of its first.
     swept.failed.extend(later.failed);
     swept.failed.sort_by_key(|failed| failed.seed);

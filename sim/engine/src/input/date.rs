@@ -19,10 +19,10 @@ use crate::util::{
 };
 
 /// The environment variable that replaces the default date.
-pub(crate) const DATE_VARIABLE: &str = "ORRERY_SIM_DATE";
+pub const DATE_VARIABLE: &str = "ORRERY_SIM_DATE";
 
 const DAY_SECONDS: u64 = 86_400;
-pub(crate) const DAY_US: u64 = DAY_SECONDS * 1_000_000;
+pub const DAY_US: u64 = DAY_SECONDS * 1_000_000;
 
 /// The days of the years 1971 to 2199, since the Unix epoch. A machine has booted before its run, and a clock may jump back, but
 /// neither may pass 1970. Linux's nanoseconds overflow in 2262, and programs compute deadlines that are decades ahead.
@@ -83,18 +83,18 @@ impl Date {
 
 /// Draws the time of day at which a run starts. It does not depend on the date. A file of stalls has only the seed, so this draw
 /// must never change.
-pub(crate) fn draw_time_of_day_us(seed: u64) -> u64 {
+pub fn draw_time_of_day_us(seed: u64) -> u64 {
     Random::new(seed, "time of day").random_range(EARLIEST_START_US..DAY_US)
 }
 
 /// Returns true time at the start of a run, in microseconds since the Unix epoch.
-pub(crate) fn start_us(date: Option<Date>, time_of_day_us: u64) -> u64 {
+pub fn start_us(date: Option<Date>, time_of_day_us: u64) -> u64 {
     date.map_or(START_US, |date| date.days * DAY_US + time_of_day_us)
 }
 
 /// Returns a time that is at least `lead_us` before a run's start. Runs that have drawn their times on one date get the same,
 /// for a lead of up to five minutes.
-pub(crate) fn preceding_us(date: Option<Date>, time_of_day_us: u64, lead_us: u64) -> u64 {
+pub fn preceding_us(date: Option<Date>, time_of_day_us: u64, lead_us: u64) -> u64 {
     let latest = start_us(date, time_of_day_us).saturating_sub(lead_us);
     if date.is_some() { latest - latest % DAY_US } else { latest }
 }

@@ -194,7 +194,7 @@ impl FaultKind {
     }
 
     /// Returns whether the fault is a single event, and so has no end.
-    pub(crate) fn is_instantaneous(&self) -> bool {
+    pub fn is_instantaneous(&self) -> bool {
         self.fault_name().row().timing == Timing::Event
     }
 

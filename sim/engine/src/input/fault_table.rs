@@ -69,16 +69,16 @@ impl FaultName {
         <Self as strum::VariantArray>::VARIANTS.split_at(Self::Clog as usize).0;
 
     /// Iterates over all types, in the order of the table.
-    pub(crate) fn all() -> impl Iterator<Item = Self> {
+    pub fn all() -> impl Iterator<Item = Self> {
         <Self as strum::VariantArray>::VARIANTS.iter().copied()
     }
 
     /// Iterates over the types that are off by default.
-    pub(crate) fn optional() -> impl Iterator<Item = Self> {
+    pub fn optional() -> impl Iterator<Item = Self> {
         Self::all().filter(|fault| fault.row().default == ByDefault::Off)
     }
 
-    pub(crate) fn row(self) -> &'static Row {
+    pub fn row(self) -> &'static Row {
         &ROWS[self as usize]
     }
 
@@ -89,21 +89,21 @@ impl FaultName {
 }
 
 /// The rules of one type of fault.
-pub(crate) struct Row {
+pub struct Row {
     /// The name in options, logs, tallies and JSON. It also seeds the fault's random stream, so it never changes.
     name: &'static str,
-    pub(crate) default: ByDefault,
-    pub(crate) nodes: NodeKinds,
+    pub default: ByDefault,
+    pub nodes: NodeKinds,
     pub(crate) timing: Timing,
-    pub(crate) roles: RoleRule,
-    pub(crate) alone: OnLoneNode,
+    pub roles: RoleRule,
+    pub alone: OnLoneNode,
     /// The fault is off unless all of these hold.
-    pub(crate) prerequisites: &'static [Prerequisite],
+    pub prerequisites: &'static [Prerequisite],
 }
 
 /// Whether a test that does not name a fault gets it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ByDefault {
+pub enum ByDefault {
     On,
     /// A correct system may fail it, so it needs `with_fault`.
     Off,
@@ -111,7 +111,7 @@ pub(crate) enum ByDefault {
 
 /// The kinds of node to which a fault applies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeKinds {
+pub enum NodeKinds {
     All,
     /// State machines and services. A program has no records or messages of its own.
     Rust,
@@ -140,7 +140,7 @@ pub(crate) enum Timing {
 
 /// The nodes that may get a fault, in a cluster with roles.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RoleRule {
+pub enum RoleRule {
     Any,
     /// Those that are neither reliable nor fault-free.
     Crashable,
@@ -154,14 +154,14 @@ pub(crate) enum RoleRule {
 
 /// The rule for the faults of a type in the aimed run of a single node with files, before it adds those of files.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnLoneNode {
+pub enum OnLoneNode {
     Kept,
     Dropped,
 }
 
 /// A condition on the options of a test.
 #[derive(Clone, Copy)]
-pub(crate) enum Prerequisite {
+pub enum Prerequisite {
     /// This fault is on. A test that turns off a delay assumes a bound, which similar faults would break.
     Fault(FaultName),
     /// Some kind of crash is on.

@@ -4,11 +4,11 @@ use super::{fault_table::FaultName, scenario::StoryStyle};
 
 /// The two kinds of crash.
 pub(crate) const POWER_FAILURE: &str = "power failure";
-pub(crate) const KILL: &str = "kill";
+pub const KILL: &str = "kill";
 
 impl FaultName {
     /// Returns the name that people read, which is that of the stories. Those of programs distinguish the kinds of crash.
-    pub(crate) fn title(self, style: StoryStyle) -> &'static str {
+    pub fn title(self, style: StoryStyle) -> &'static str {
         match (self, style) {
             (Self::Storm, _) => "lossy network",
             (Self::Crash, StoryStyle::Causes) => POWER_FAILURE,
@@ -24,7 +24,7 @@ impl FaultName {
     }
 
     /// Returns whether a name from a test's options means this type. Each of its titles does too.
-    pub(crate) fn is_named(self, name: &str) -> bool {
+    pub fn is_named(self, name: &str) -> bool {
         [self.name(), self.title(StoryStyle::Events), self.title(StoryStyle::Causes)]
             .iter()
             .any(|own| own.eq_ignore_ascii_case(name))
@@ -32,7 +32,7 @@ impl FaultName {
 }
 
 /// Returns the title of a fault that a tally has counted. A system's own faults keep their names.
-pub(crate) fn title_of(name: &str, style: StoryStyle) -> &str {
+pub fn title_of(name: &str, style: StoryStyle) -> &str {
     FaultName::all().find(|fault| fault.name() == name).map_or(name, |fault| fault.title(style))
 }
 

@@ -15,7 +15,7 @@ const MAX_MEANWHILE: usize = 16;
 
 /// A place in a program's code, known by a hash of what the program does there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum CodeSite {
+pub enum CodeSite {
     /// Before a kind of file operation.
     File(u32),
     /// After it has sent a kind of message.
@@ -48,7 +48,7 @@ impl fmt::Display for CodeSite {
 
 /// The effect of a fault at a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum SiteEffect {
+pub enum SiteEffect {
     PowerFailure,
     PowerFailureOfAll,
     Kill,
@@ -65,15 +65,15 @@ pub(crate) enum SiteEffect {
 
 impl SiteEffect {
     /// Returns whether it keeps some work waiting, and loses none.
-    pub(crate) fn is_delay(self) -> bool {
+    pub fn is_delay(self) -> bool {
         matches!(self, Self::Stall | Self::Pause | Self::Isolation)
     }
 
-    pub(crate) fn is_crash(self) -> bool {
+    pub fn is_crash(self) -> bool {
         matches!(self, Self::Kill | Self::PowerFailure | Self::PowerFailureOfAll)
     }
 
-    pub(crate) fn restarts(self) -> bool {
+    pub fn restarts(self) -> bool {
         self.is_crash() || self == Self::GracefulStop
     }
 }
@@ -96,7 +96,7 @@ impl From<SiteEffect> for FaultName {
 
 /// Something else that happens while the effect of a fault at a site lasts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) enum Meanwhile {
+pub enum Meanwhile {
     /// This many of the plan's next requests are due at once.
     Requests(u32),
     /// This action starts on this node.
@@ -110,7 +110,7 @@ pub(crate) enum Meanwhile {
 
 impl Meanwhile {
     /// Returns the type of its fault, if it is one.
-    pub(crate) fn fault_name(&self) -> Option<FaultName> {
+    pub fn fault_name(&self) -> Option<FaultName> {
         match self {
             Self::Reset(..) => Some(FaultName::StreamReset),
             Self::Kill => Some(FaultName::ProcessCrash),
@@ -119,7 +119,7 @@ impl Meanwhile {
         }
     }
 
-    pub(crate) fn is_crash(&self) -> bool {
+    pub fn is_crash(&self) -> bool {
         matches!(self, Self::Kill | Self::PowerFailure)
     }
 
@@ -136,13 +136,13 @@ impl Meanwhile {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SiteFault {
-    pub(crate) nodes: Vec<u32>,
-    pub(crate) site: CodeSite,
-    pub(crate) effect: SiteEffect,
+    pub nodes: Vec<u32>,
+    pub site: CodeSite,
+    pub effect: SiteEffect,
     /// The duration of the effect, in microseconds.
-    pub(crate) effect_us: u64,
+    pub effect_us: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) meanwhile: Vec<Meanwhile>,
+    pub meanwhile: Vec<Meanwhile>,
 }
 
 impl SiteFault {
@@ -172,9 +172,9 @@ impl SiteFault {
 
 /// The sites that only a program's supervisor can see.
 #[derive(Clone, Default)]
-pub(crate) struct ThreadSites {
+pub struct ThreadSites {
     /// The time at which the load ends, while sites are watched. No stall outlasts it.
-    pub(crate) watched_until_us: Option<u64>,
+    pub watched_until_us: Option<u64>,
     /// The sites at which a fault waits, each with the time for which the thread stalls there.
-    pub(crate) awaited: Vec<(CodeSite, u64)>,
+    pub awaited: Vec<(CodeSite, u64)>,
 }

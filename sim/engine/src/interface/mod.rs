@@ -2,5 +2,5 @@
 
 pub mod ideal_journal;
 pub mod journal;
-pub(crate) mod segment;
+pub mod segment;
 pub mod system;

@@ -5,7 +5,7 @@ const START_BYTES: usize = 48;
 
 /// The first bytes of a segment.
 #[derive(Clone, Copy)]
-pub(crate) struct SegmentStart {
+pub struct SegmentStart {
     bytes: [u8; START_BYTES],
     length: usize,
 }
@@ -18,7 +18,7 @@ impl SegmentStart {
         Self { bytes, length }
     }
 
-    pub(crate) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         &self.bytes[..self.length]
     }
 }
@@ -27,18 +27,18 @@ impl SegmentStart {
 #[derive(Clone, Copy)]
 pub struct SegmentSummary {
     /// A hash that is equal for segments that probably carry the same kind of message.
-    pub(crate) kind: u64,
+    pub kind: u64,
     /// Like `kind`, but regardless of any letters.
     pub(crate) form: u64,
-    pub(crate) start: SegmentStart,
+    pub start: SegmentStart,
     /// The port of the stream's server.
-    pub(crate) port: u16,
+    pub port: u16,
     /// A hash that is equal for a segment and its retransmissions.
-    pub(crate) id: u64,
+    pub id: u64,
     /// A hash that is equal for the segments of one stream, among those between two nodes.
-    pub(crate) stream: u64,
+    pub stream: u64,
     /// Whether it is an acknowledgement or a probe, which no service sees.
-    pub(crate) is_control: bool,
+    pub is_control: bool,
     pub(crate) has_data: bool,
     /// Whether it has as many bytes as a segment can.
     pub(crate) is_full: bool,

@@ -321,29 +321,29 @@ pub struct Effects<S: System> {
 
 /// State shared between a node's [`Io`] and its host: the step's clock readings, the journal and the effects.
 #[derive_where(Default)]
-pub(crate) struct Shared<S: System> {
-    pub(crate) now_us: u64,
-    pub(crate) uptime_us: u64,
+pub struct Shared<S: System> {
+    pub now_us: u64,
+    pub uptime_us: u64,
     /// The time of the run at which the process started.
-    pub(crate) started_us: u64,
+    pub started_us: u64,
     pub(crate) journal: Journal<S::Entry>,
     /// The step's effects, except for its entries, which are in `journal`.
-    pub(crate) effects: Box<Effects<S>>,
+    pub effects: Box<Effects<S>>,
     pub(crate) tuning: Option<Rc<dyn Any>>,
-    pub(crate) conditions: Conditions,
-    pub(crate) listed_stalls: Vec<String>,
-    pub(crate) thread_sites: ThreadSites,
+    pub conditions: Conditions,
+    pub listed_stalls: Vec<String>,
+    pub thread_sites: ThreadSites,
     /// The host's files, if the system has any.
-    pub(crate) volume: Option<Volume>,
+    pub volume: Option<Volume>,
     /// The sites that the node itself reports for this step.
-    pub(crate) marks: Vec<CodeSite>,
+    pub marks: Vec<CodeSite>,
     /// Whether the process has ended by itself in this step.
-    pub(crate) has_exited: bool,
+    pub has_exited: bool,
 }
 
 impl<S: System> Shared<S> {
     /// Sets the time of the run, for the host's files.
-    pub(crate) fn set_time(&self, at: u64) {
+    pub fn set_time(&self, at: u64) {
         if let Some(volume) = &self.volume {
             volume.set_time(at);
         }
@@ -352,7 +352,7 @@ impl<S: System> Shared<S> {
 
 /// A node's interface to its environment: clocks, timers, journal and network.
 #[derive_where(Clone, Default)]
-pub struct Io<S: System>(pub(crate) Rc<RefCell<Shared<S>>>);
+pub struct Io<S: System>(pub Rc<RefCell<Shared<S>>>);
 
 impl<S: System> Io<S> {
     /// Returns the value that [`Run::tune`](crate::low_level::run::Run::tune) has set, if it has this type.

@@ -6,22 +6,22 @@ use std::{any::Any, time::Duration};
 pub(crate) type Recording = Box<dyn Any + Send>;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Debugger {
+pub struct Debugger {
     /// Checks that a session can start, on a port or without one.
-    pub(crate) check: fn(Option<u16>) -> Result<(), String>,
+    pub check: fn(Option<u16>) -> Result<(), String>,
     /// Runs a session, until the user ends it.
-    pub(crate) run: fn(DebugSession) -> Result<(), String>,
+    pub run: fn(DebugSession) -> Result<(), String>,
 }
 
 /// A recorded run, and the user's choices for its debugger. Its times are those of the story.
 pub struct DebugSession {
-    pub(crate) port: Option<u16>,
-    pub(crate) process: Option<String>,
-    pub(crate) stop_at: Option<Duration>,
-    pub(crate) suspect: Option<String>,
-    pub(crate) story: Vec<(Duration, String)>,
-    pub(crate) hash: u64,
-    pub(crate) nodes: Vec<(String, Vec<Recording>)>,
+    pub port: Option<u16>,
+    pub process: Option<String>,
+    pub stop_at: Option<Duration>,
+    pub suspect: Option<String>,
+    pub story: Vec<(Duration, String)>,
+    pub hash: u64,
+    pub nodes: Vec<(String, Vec<Recording>)>,
 }
 
 impl DebugSession {

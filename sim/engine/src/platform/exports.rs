@@ -17,37 +17,37 @@ use super::{debugger::Recording, tcp::capture::SentPacket, topology::NodeId};
 #[derive(Default)]
 pub struct Exports {
     /// The directory for the nodes' disks, and that for their core files.
-    pub(crate) files: Option<PathBuf>,
-    pub(crate) cores: Option<PathBuf>,
+    pub files: Option<PathBuf>,
+    pub cores: Option<PathBuf>,
     /// Whether the starts of nodes are recorded for a debugger.
-    pub(crate) is_recorded: bool,
+    pub is_recorded: bool,
     /// The nodes that get core files or are recorded, unless that applies to all.
-    pub(crate) nodes: Option<RangeInclusive<NodeId>>,
+    pub nodes: Option<RangeInclusive<NodeId>>,
     /// The time before which the run stops, in microseconds.
-    pub(crate) stop_us: Option<u64>,
-    pub(crate) collected: Mutex<Collected>,
+    pub stop_us: Option<u64>,
+    pub collected: Mutex<Collected>,
 }
 
 #[derive(Default)]
-pub(crate) struct Collected {
-    pub(crate) logs: BTreeMap<NodeId, Vec<u8>>,
+pub struct Collected {
+    pub logs: BTreeMap<NodeId, Vec<u8>>,
     /// The segments that nodes have sent to themselves, which the event log lacks.
-    pub(crate) loopback: Vec<SentPacket>,
+    pub loopback: Vec<SentPacket>,
     /// For each core file, the command that opens it.
-    pub(crate) cores: Vec<Result<String, String>>,
+    pub cores: Vec<Result<String, String>>,
     pub(crate) are_cores_due: bool,
-    pub(crate) recordings: BTreeMap<NodeId, Vec<Recording>>,
+    pub recordings: BTreeMap<NodeId, Vec<Recording>>,
     /// Why the copy of the disks is incomplete, if it is.
-    pub(crate) file_error: Option<String>,
+    pub file_error: Option<String>,
 }
 
 impl Exports {
-    pub(crate) fn collected(&self) -> MutexGuard<'_, Collected> {
+    pub fn collected(&self) -> MutexGuard<'_, Collected> {
         self.collected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns whether the run stops before its events of this time.
-    pub(crate) fn stops_before(&self, at_us: u64) -> bool {
+    pub fn stops_before(&self, at_us: u64) -> bool {
         let Some(stop_us) = self.stop_us else { return false };
 
         // A crash within a step of the last instant ends its program at the very place that the user wants to see.
@@ -56,7 +56,7 @@ impl Exports {
     }
 
     /// Notes the end of the run. After a fatal signal, the core files of other processes would only distract.
-    pub(crate) fn end_run(&self) {
+    pub fn end_run(&self) {
         let mut collected = self.collected();
         collected.are_cores_due = self.stop_us.is_some() || collected.cores.is_empty();
     }

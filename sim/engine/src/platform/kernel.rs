@@ -4,16 +4,16 @@
 use std::{any::Any, time::Duration};
 
 /// Messages, each with its receiver.
-pub(crate) type Messages<M> = Vec<(u32, M)>;
+pub type Messages<M> = Vec<(u32, M)>;
 
 /// The settings of the platform on which a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Platform {
-    pub(crate) has_keepalive: bool,
+pub struct Platform {
+    pub has_keepalive: bool,
     /// Whether streams fail after 10 s without a response, as behind a middlebox that drops them.
-    pub(crate) has_short_timeout: bool,
+    pub has_short_timeout: bool,
     /// The time of the run at which the process starts.
-    pub(crate) started: Duration,
+    pub started: Duration,
 }
 
 impl Default for Platform {
@@ -24,42 +24,40 @@ impl Default for Platform {
 
 /// The readings of a node's clocks.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(feature = "async"), allow(dead_code, reason = "only a service has a kernel"))]
-pub(crate) struct Clocks {
-    pub(crate) wall: Duration,
-    pub(crate) uptime: Duration,
+pub struct Clocks {
+    pub wall: Duration,
+    pub uptime: Duration,
 }
 
 /// The timers and streams that a process has used.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Usage {
-    pub(crate) timers: TimerLengths,
-    pub(crate) has_streams: bool,
+pub struct Usage {
+    pub timers: TimerLengths,
+    pub has_streams: bool,
 }
 
 /// A set of lengths of timers, each rounded up to a power of two of milliseconds.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct TimerLengths(u64);
+pub struct TimerLengths(u64);
 
 impl TimerLengths {
     #[inline]
-    pub(crate) fn insert(&mut self, length_us: u64) {
+    pub fn insert(&mut self, length_us: u64) {
         self.0 |= length_us.div_ceil(1_000).next_power_of_two();
     }
 
-    pub(crate) fn union(self, other: Self) -> Self {
+    pub fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
     /// Iterates over the lengths, in milliseconds.
-    pub(crate) fn iter(self) -> impl Iterator<Item = u64> {
+    pub fn iter(self) -> impl Iterator<Item = u64> {
         (0..u64::BITS).map(|bit| 1 << bit).filter(move |length| self.0 & length != 0)
     }
 }
 
 /// An input that only a node with a kernel takes.
-#[cfg_attr(not(feature = "async"), allow(dead_code, reason = "only a service has a kernel"))]
-pub(crate) enum Signal {
+pub enum Signal {
     /// The run has something for the process's link.
     Wake,
     /// A message from another type of service, as its kernel has exported it.

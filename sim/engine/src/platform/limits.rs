@@ -9,25 +9,25 @@ use std::{
 use crate::{check::violation::Violation, run::RUNAWAY, util::text::abridged};
 
 /// The default number of steps in a run. A test that raises it raises the next two limits in proportion.
-pub(crate) const MAX_STEPS: u64 = 500_000;
+pub const MAX_STEPS: u64 = 500_000;
 /// The maximum number of effects of one step, and of pending events in a small cluster.
-pub(crate) const MAX_EFFECTS: u64 = 100_000;
+pub const MAX_EFFECTS: u64 = 100_000;
 /// The maximum traffic for each node and simulated second, in bytes of `Debug` output.
-pub(crate) const MAX_TRAFFIC: u64 = 16 << 20;
+pub const MAX_TRAFFIC: u64 = 16 << 20;
 /// The same in a cluster with programs, whose snapshots and backups have real sizes.
-pub(crate) const MAX_PROGRAM_TRAFFIC: u64 = 256 << 20;
+pub const MAX_PROGRAM_TRAFFIC: u64 = 256 << 20;
 /// A message counts for this fraction of its size, unless it is the largest so far. Large messages are fine; growing ones are not.
 const STEADY_DIVISOR: usize = 16;
 
 thread_local! {
     /// The bytes of the messages that this thread has hashed. The event log hashes each once, so measuring is free.
-    pub(crate) static TRAFFIC: Cell<u64> = const { Cell::new(0) };
-    pub(crate) static LARGEST_MESSAGE: Cell<usize> = const { Cell::new(0) };
+    pub static TRAFFIC: Cell<u64> = const { Cell::new(0) };
+    pub static LARGEST_MESSAGE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// A message that is hashed by its `Debug` output, so that it need not implement `Hash`.
 #[derive(Clone)]
-pub(crate) struct Hashed<M>(pub(crate) M);
+pub struct Hashed<M>(pub M);
 
 impl<M: Debug> Debug for Hashed<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -67,12 +67,12 @@ pub(super) fn count_traffic(bytes: usize) {
 
 /// Returns the extra weight of a message that follows `earlier` ones in its step. A sample of them counts by size, so that
 /// the default limit on effects allows about 256 MiB.
-pub(crate) fn sampled_weight(earlier: usize, message: &dyn Debug) -> u64 {
+pub fn sampled_weight(earlier: usize, message: &dyn Debug) -> u64 {
     if earlier % 64 == 63 { abridged(message, 64 << 20).len() as u64 / 42 } else { 0 }
 }
 
 /// Returns the violation of a step with more than `limit` effects.
-pub(crate) fn too_many_effects(node: u32, limit: u64) -> Violation {
+pub fn too_many_effects(node: u32, limit: u64) -> Violation {
     let message = format!(
         "n{node} exceeded {limit} messages, timers, records and other effects in one step, where a large message counts as several"
     );

@@ -1,13 +1,13 @@
 //! The simulated platform that all kinds of node share: files, TCP and UDP, host names, and limits. A replay
 //! exports its state, and runs of programs share its prefix cache.
 
-pub(crate) mod debugger;
-pub(crate) mod exports;
+pub mod debugger;
+pub mod exports;
 pub mod fs;
-pub(crate) mod kernel;
-pub(crate) mod limits;
-pub(crate) mod prefix_cache;
-pub(crate) mod role_site;
-pub(crate) mod site;
-pub(crate) mod tcp;
-pub(crate) mod topology;
+pub mod kernel;
+pub mod limits;
+pub mod prefix_cache;
+pub mod role_site;
+pub mod site;
+pub mod tcp;
+pub mod topology;

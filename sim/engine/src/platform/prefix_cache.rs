@@ -24,7 +24,7 @@ impl PrefixCache {
 
 /// The part of a run that a cache holds.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum CacheScope {
+pub enum CacheScope {
     /// Seeds differ from their first request on.
     Boot,
     EntireRun,
@@ -32,7 +32,7 @@ pub(crate) enum CacheScope {
 
 /// A run's use of a cache.
 #[derive(Clone)]
-pub(crate) struct CacheAccess {
-    pub(crate) cache: PrefixCache,
-    pub(crate) scope: CacheScope,
+pub struct CacheAccess {
+    pub cache: PrefixCache,
+    pub scope: CacheScope,
 }

@@ -16,13 +16,13 @@ const FIRST_PASS_US: &str = "first pass: ";
 const WAKE_US: &str = "wake: ";
 
 /// The event that counts the microseconds for which the long probe has recorded sites.
-pub(crate) const RECORDED_US: &str = "microseconds with recorded sites";
+pub const RECORDED_US: &str = "microseconds with recorded sites";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct RoleSite {
-    pub(crate) role: usize,
-    pub(crate) occasion: Occasion,
-    pub(crate) site: CodeSite,
+pub struct RoleSite {
+    pub role: usize,
+    pub occasion: Occasion,
+    pub site: CodeSite,
 }
 
 impl RoleSite {
@@ -31,27 +31,19 @@ impl RoleSite {
     }
 
     /// Records the sites that a run has passed, each with its number of faults.
-    pub(crate) fn count(
-        passed: &BTreeMap<Pass, PassRecord>,
-        topology: &Topology,
-        tally: &mut Tally,
-    ) {
+    pub fn count(passed: &BTreeMap<Pass, PassRecord>, topology: &Topology, tally: &mut Tally) {
         for (pass, record) in passed {
             add(SITE, Self::of(*pass, topology), record.faults, tally);
         }
     }
 
     /// Iterates over the sites of a tally, each with its number of faults.
-    pub(crate) fn all(tally: &Tally) -> impl Iterator<Item = (Self, u64)> {
+    pub fn all(tally: &Tally) -> impl Iterator<Item = (Self, u64)> {
         read(SITE, tally)
     }
 
     /// Records the time at which the first node of its role has passed each site.
-    pub(crate) fn time(
-        passed: &BTreeMap<Pass, PassRecord>,
-        topology: &Topology,
-        tally: &mut Tally,
-    ) {
+    pub fn time(passed: &BTreeMap<Pass, PassRecord>, topology: &Topology, tally: &mut Tally) {
         let mut times = BTreeMap::new();
         for (pass, record) in passed {
             let first_us = times.entry(Self::of(*pass, topology)).or_insert(u64::MAX);
@@ -63,19 +55,19 @@ impl RoleSite {
     }
 
     /// Iterates over the sites that a run has timed, each with its time in microseconds.
-    pub(crate) fn times(tally: &Tally) -> impl Iterator<Item = (Self, u64)> {
+    pub fn times(tally: &Tally) -> impl Iterator<Item = (Self, u64)> {
         read(FIRST_PASS_US, tally)
     }
 }
 
 /// Records the length of the wake of each cause, in microseconds.
-pub(crate) fn record_wakes(wakes: &BTreeMap<Occasion, u64>, tally: &mut Tally) {
+pub fn record_wakes(wakes: &BTreeMap<Occasion, u64>, tally: &mut Tally) {
     for (cause, length_us) in wakes {
         add(WAKE_US, cause, *length_us, tally);
     }
 }
 
-pub(crate) fn wakes(tally: &Tally) -> BTreeMap<Occasion, u64> {
+pub fn wakes(tally: &Tally) -> BTreeMap<Occasion, u64> {
     read(WAKE_US, tally).collect()
 }
 

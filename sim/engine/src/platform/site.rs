@@ -12,24 +12,24 @@ use super::topology::Topology;
 use crate::util::random::Random;
 
 /// A value that a test hands to its nodes.
-pub(crate) type ConfigValue = Arc<dyn Any + Send + Sync>;
+pub type ConfigValue = Arc<dyn Any + Send + Sync>;
 
 /// A function that makes a value for one run, and describes it for the story.
 type ConfigFactory = Arc<dyn Fn(&mut Random) -> (ConfigValue, String) + Send + Sync>;
 
 /// The source of a configuration value.
 #[derive(Clone)]
-pub(crate) enum Config {
+pub enum Config {
     Fixed(ConfigValue),
     Drawn(ConfigFactory),
 }
 
 impl Config {
-    pub(crate) fn fixed(value: impl Any + Send + Sync) -> Self {
+    pub fn fixed(value: impl Any + Send + Sync) -> Self {
         Self::Fixed(Arc::new(value))
     }
 
-    pub(crate) fn drawn<T: Any + Debug + Send + Sync>(
+    pub fn drawn<T: Any + Debug + Send + Sync>(
         draw: impl Fn(&mut Random) -> T + Send + Sync + 'static,
     ) -> Self {
         Self::Drawn(Arc::new(move |random| {
@@ -41,7 +41,7 @@ impl Config {
 }
 
 /// Makes the values of one run, and adds the descriptions of those that are drawn to `texts`.
-pub(crate) fn draw_configs(
+pub fn draw_configs(
     configs: &[Config],
     random: &mut Random,
     texts: &mut Vec<String>,
@@ -58,31 +58,31 @@ pub(crate) fn draw_configs(
 }
 
 /// The place of the nodes of one role.
-pub(crate) struct Site {
-    pub(crate) topology: Topology,
-    pub(crate) role: usize,
+pub struct Site {
+    pub topology: Topology,
+    pub role: usize,
     /// The nodes with which the role starts.
-    pub(crate) members: RangeInclusive<u32>,
+    pub members: RangeInclusive<u32>,
     /// A later value hides an earlier one of its type. `Io` holds them, and is unwind safe.
     configs: AssertUnwindSafe<Vec<ConfigValue>>,
 }
 
 impl Site {
-    pub(crate) fn new(topology: Topology, role: usize, configs: Vec<ConfigValue>) -> Arc<Self> {
+    pub fn new(topology: Topology, role: usize, configs: Vec<ConfigValue>) -> Arc<Self> {
         let members = topology.initial(role);
         Arc::new(Self { topology, role, members, configs: AssertUnwindSafe(configs) })
     }
 
-    pub(crate) fn role_name(&self) -> &str {
+    pub fn role_name(&self) -> &str {
         &self.topology.0[self.role].name
     }
 
-    pub(crate) fn majority(&self) -> usize {
+    pub fn majority(&self) -> usize {
         self.topology.0[self.role].nodes as usize / 2 + 1
     }
 
     #[track_caller]
-    pub(crate) fn find_role(&self, name: &str) -> usize {
+    pub fn find_role(&self, name: &str) -> usize {
         match self.topology.find_role(name) {
             Ok(role) => role,
             Err(error) => panic!("{error}"),
@@ -90,13 +90,12 @@ impl Site {
     }
 
     #[track_caller]
-    pub(crate) fn nodes_of(&self, role: &str) -> RangeInclusive<u32> {
+    pub fn nodes_of(&self, role: &str) -> RangeInclusive<u32> {
         self.topology.initial(self.find_role(role))
     }
 
     #[track_caller]
-    #[cfg(feature = "async")]
-    pub(crate) fn name_of(&self, node: u32) -> String {
+    pub fn name_of(&self, node: u32) -> String {
         let index = (node as usize).checked_sub(1);
         let name = index.and_then(|index| self.topology.names().into_iter().nth(index));
         let Some(name) = name else { panic!("there is no node with the number {node}") };
@@ -104,7 +103,7 @@ impl Site {
     }
 
     #[track_caller]
-    pub(crate) fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
+    pub fn config<T: Any + Send + Sync>(&self) -> Arc<T> {
         let value = self.configs.iter().rev().find_map(|value| value.clone().downcast().ok());
         let Some(value) = value else {
             panic!("the test has set no `config` of the type `{}` for this node", type_name::<T>())

@@ -8,64 +8,64 @@ use serde::{Deserialize, Serialize};
 pub type NodeId = u32;
 
 /// The role of the nodes of `Sim::<N>::new()`, whose names are n1, n2, …
-pub(crate) const DEFAULT_ROLE: &str = "n";
+pub const DEFAULT_ROLE: &str = "n";
 
 /// The size of a role in one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct RoleSize {
-    pub(crate) name: String,
+pub struct RoleSize {
+    pub name: String,
     /// The number of nodes that start with the run.
-    pub(crate) nodes: u32,
+    pub nodes: u32,
     #[serde(default)]
-    pub(crate) spares: u32,
+    pub spares: u32,
     /// The names of its nodes, if the test has chosen them.
     #[serde(skip)]
-    pub(crate) host_names: Vec<String>,
+    pub host_names: Vec<String>,
 }
 
 impl RoleSize {
-    pub(crate) fn new(name: &str, nodes: u32, spares: u32) -> Self {
+    pub fn new(name: &str, nodes: u32, spares: u32) -> Self {
         Self { name: name.into(), nodes, spares, host_names: Vec::new() }
     }
 
-    pub(crate) fn hosts(&self) -> u32 {
+    pub fn hosts(&self) -> u32 {
         self.nodes.saturating_add(self.spares)
     }
 }
 
 /// The roles of a run. Nodes are numbered role by role, and a role's spares follow its initial nodes.
 #[derive(Clone)]
-pub(crate) struct Topology(pub(crate) Vec<RoleSize>);
+pub struct Topology(pub Vec<RoleSize>);
 
 impl Topology {
     /// Creates the topology of a cluster that has only the default role.
-    pub(crate) fn plain(nodes: u32) -> Self {
+    pub fn plain(nodes: u32) -> Self {
         Self(vec![RoleSize::new(DEFAULT_ROLE, nodes, 0)])
     }
 
     /// Returns the nodes of a role, with its spares.
-    pub(crate) fn hosts(&self, role: usize) -> Range<u32> {
+    pub fn hosts(&self, role: usize) -> Range<u32> {
         let first = 1 + self.0[..role].iter().map(RoleSize::hosts).sum::<u32>();
         first..first + self.0[role].hosts()
     }
 
     /// Returns the nodes with which a role starts.
-    pub(crate) fn initial(&self, role: usize) -> RangeInclusive<u32> {
+    pub fn initial(&self, role: usize) -> RangeInclusive<u32> {
         let first = self.hosts(role).start;
         first..=first + self.0[role].nodes - 1
     }
 
-    pub(crate) fn spares(&self, role: usize) -> Range<u32> {
+    pub fn spares(&self, role: usize) -> Range<u32> {
         self.initial(role).end() + 1..self.hosts(role).end
     }
 
-    pub(crate) fn role_of(&self, node: u32) -> Option<usize> {
+    pub fn role_of(&self, node: u32) -> Option<usize> {
         (0..self.0.len()).find(|role| self.hosts(*role).contains(&node))
     }
 
     /// Finds a role by its name. The error lists the roles.
-    pub(crate) fn find_role(&self, name: &str) -> Result<usize, String> {
+    pub fn find_role(&self, name: &str) -> Result<usize, String> {
         self.0.iter().position(|role| role.name.eq_ignore_ascii_case(name)).ok_or_else(|| {
             let names: Vec<_> = self.0.iter().map(|role| role.name.as_str()).collect();
             format!("there is no role named {name:?}; the roles are {}", names.join(", "))
@@ -73,7 +73,7 @@ impl Topology {
     }
 
     /// Returns the names of all nodes. A role's only node has the name of the role.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         let mut names = Vec::new();
         for role in &self.0 {
             if role.host_names.len() == role.hosts() as usize {
@@ -88,8 +88,7 @@ impl Topology {
     }
 
     /// Resolves a host name: that of a role, which stands for its initial nodes, or that of one node. The error lists the hosts.
-    #[cfg_attr(not(feature = "async"), allow(dead_code, reason = "only async code names hosts"))]
-    pub(crate) fn resolve(&self, host: &str) -> Result<RangeInclusive<u32>, String> {
+    pub fn resolve(&self, host: &str) -> Result<RangeInclusive<u32>, String> {
         if let Ok(role) = self.find_role(host) {
             return Ok(self.initial(role));
         }

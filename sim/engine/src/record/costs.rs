@@ -11,14 +11,14 @@ const NAMES: [&str; 5] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Costs {
-    pub(crate) boot: u64,
-    pub(crate) idle_second: u64,
-    pub(crate) request: u64,
+pub struct Costs {
+    pub boot: u64,
+    pub idle_second: u64,
+    pub request: u64,
     /// That of the costliest.
-    pub(crate) action: u64,
+    pub action: u64,
     /// That of one node, with its recovery.
-    pub(crate) restart: u64,
+    pub restart: u64,
 }
 
 /// Those of a cluster without a probe.
@@ -30,11 +30,11 @@ impl Default for Costs {
 
 impl Costs {
     /// Returns the cost of some idle microseconds.
-    pub(crate) fn of_time(&self, us: u64) -> u64 {
+    pub fn of_time(&self, us: u64) -> u64 {
         self.idle_second.saturating_mul(us) / 1_000_000
     }
 
-    pub(crate) fn record(self, tally: &mut Tally) {
+    pub fn record(self, tally: &mut Tally) {
         let Self { boot, idle_second, request, action, restart } = self;
         for (name, cost) in NAMES.into_iter().zip([boot, idle_second, request, action, restart]) {
             tally.add_many(Topic::Event, name, cost.max(1));
@@ -42,7 +42,7 @@ impl Costs {
     }
 
     /// Returns those that a run has recorded, or else the defaults.
-    pub(crate) fn of(tally: &Tally) -> Self {
+    pub fn of(tally: &Tally) -> Self {
         match NAMES.map(|name| tally.count(Topic::Event, name)) {
             [0, ..] => Self::default(),
             [boot, idle_second, request, action, restart] => {

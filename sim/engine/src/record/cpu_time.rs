@@ -20,47 +20,47 @@ pub enum Phase {
 }
 
 impl Phase {
-    pub(crate) const NAMES: [&str; 3] = ["boot", "load", "checks"];
+    pub const NAMES: [&str; 3] = ["boot", "load", "checks"];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }
 }
 
 /// The sums over some runs.
 #[derive(Clone, Default)]
-pub(crate) struct CpuUsage {
-    pub(crate) runs: u32,
+pub struct CpuUsage {
+    pub runs: u32,
     /// The time of the engine and the supervisor.
-    pub(crate) simulator: Duration,
+    pub simulator: Duration,
     /// The time of each role's processes, by phase.
-    pub(crate) roles: BTreeMap<String, [Duration; Phase::NAMES.len()]>,
+    pub roles: BTreeMap<String, [Duration; Phase::NAMES.len()]>,
     /// The ways in which the user could save time.
-    pub(crate) advice: BTreeSet<String>,
+    pub advice: BTreeSet<String>,
 }
 
 impl CpuUsage {
-    pub(crate) fn total(&self) -> Duration {
+    pub fn total(&self) -> Duration {
         self.simulator + self.roles.values().flatten().sum::<Duration>()
     }
 }
 
 /// The usage of a test, to which all its runs add.
 #[derive(Clone, Default)]
-pub(crate) struct CpuLedger(Arc<Mutex<CpuUsage>>);
+pub struct CpuLedger(Arc<Mutex<CpuUsage>>);
 
 impl CpuLedger {
-    pub(crate) fn usage(&self) -> MutexGuard<'_, CpuUsage> {
+    pub fn usage(&self) -> MutexGuard<'_, CpuUsage> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add_run(&self, simulator: Duration) {
+    pub fn add_run(&self, simulator: Duration) {
         let mut usage = self.usage();
         usage.runs += 1;
         usage.simulator += simulator;
     }
 
-    pub(crate) fn account(&self, role: &str, phase: Phase) -> CpuAccount {
+    pub fn account(&self, role: &str, phase: Phase) -> CpuAccount {
         CpuAccount { ledger: self.clone(), role: role.into(), phase }
     }
 }

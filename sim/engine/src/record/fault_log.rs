@@ -7,11 +7,11 @@ use std::ops::Range;
 use crate::input::fault_titles::POWER_FAILURE;
 
 /// The name of a downtime that no crash has caused.
-pub(crate) const EXIT: &str = "exit";
+pub const EXIT: &str = "exit";
 
 /// The event by which a fault ends.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Ending {
+pub enum Ending {
     /// No later event ends it.
     Immediate,
     /// The end of the run's fault with this index.
@@ -23,20 +23,20 @@ pub(crate) enum Ending {
 }
 
 /// A fault that has begun. Its times count from the start of the run.
-pub(crate) struct LoggedFault {
-    pub(crate) name: &'static str,
-    pub(crate) nodes: Vec<u32>,
-    pub(crate) began_us: u64,
-    pub(crate) ended_us: Option<u64>,
+pub struct LoggedFault {
+    pub name: &'static str,
+    pub nodes: Vec<u32>,
+    pub began_us: u64,
+    pub ended_us: Option<u64>,
     ending: Ending,
 }
 
 /// The faults in the order of their starts.
 #[derive(Default)]
-pub(crate) struct FaultLog(Vec<LoggedFault>);
+pub struct FaultLog(Vec<LoggedFault>);
 
 impl FaultLog {
-    pub(crate) fn faults(&self) -> &[LoggedFault] {
+    pub fn faults(&self) -> &[LoggedFault] {
         &self.0
     }
 
@@ -72,7 +72,7 @@ impl FaultLog {
         }
     }
 
-    pub(crate) fn end(&mut self, ending: Ending, at_us: u64) {
+    pub fn end(&mut self, ending: Ending, at_us: u64) {
         for fault in self.open(ending) {
             fault.ended_us = Some(at_us);
         }

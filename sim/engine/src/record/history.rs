@@ -27,7 +27,7 @@ impl<R> Outcome<R> {
     }
 
     /// Converts the result.
-    pub(crate) fn map<'a, T>(&'a self, convert: impl FnOnce(&'a R) -> T) -> Outcome<T> {
+    pub fn map<'a, T>(&'a self, convert: impl FnOnce(&'a R) -> T) -> Outcome<T> {
         match self {
             Outcome::Ok(answer) => Outcome::Ok(convert(answer)),
             Outcome::Failed(reason) => Outcome::Failed(reason),

@@ -66,27 +66,27 @@ impl HostReads {
     }
 
     /// Returns the files of the project, without the directories and the bytecode, which differ between its checkouts.
-    pub(crate) fn project_files(&self) -> Vec<String> {
+    pub fn project_files(&self) -> Vec<String> {
         let Reads { paths, project, .. } = &*self.lock();
         let is_own = |path: &&String| project.as_ref().is_some_and(|it| path.starts_with(it));
         let is_source = |path: &&String| !path.ends_with("/.") && !path.ends_with(".pyc");
         paths.iter().filter(is_own).filter(is_source).cloned().collect()
     }
 
-    pub(crate) fn is_in_project(&self, path: &str) -> bool {
+    pub fn is_in_project(&self, path: &str) -> bool {
         self.lock().project.as_ref().is_some_and(|project| path.starts_with(project))
     }
 
-    pub(crate) fn paths(&self) -> BTreeSet<String> {
+    pub fn paths(&self) -> BTreeSet<String> {
         self.lock().paths.clone()
     }
 
-    pub(crate) fn listing(&self, entry: &str) -> Option<u64> {
+    pub fn listing(&self, entry: &str) -> Option<u64> {
         self.lock().listings.get(entry).copied()
     }
 
     /// Returns the path on this host of one that a program has seen.
-    pub(crate) fn real_path(&self, path: &str) -> String {
+    pub fn real_path(&self, path: &str) -> String {
         let replace = |(shown, real): (&String, &String)| {
             let rest = path.strip_prefix(shown).filter(|rest| rest.starts_with('/'))?;
             Some(format!("{real}{rest}"))
@@ -100,6 +100,6 @@ fn entry_of_directory(path: &str) -> String {
 }
 
 /// Hashes the names in a directory. A sum does not depend on the host's order.
-pub(crate) fn hash_of_names(names: impl IntoIterator<Item: AsRef<[u8]>>) -> u64 {
+pub fn hash_of_names(names: impl IntoIterator<Item: AsRef<[u8]>>) -> u64 {
     names.into_iter().map(|name| xxh3_64(name.as_ref())).fold(0, u64::wrapping_add)
 }

@@ -26,20 +26,20 @@ struct State {
 
 /// The status that runs write, and that a display reads from another thread.
 #[derive(Clone, Default)]
-pub(crate) struct LiveStatus(Arc<Mutex<State>>);
+pub struct LiveStatus(Arc<Mutex<State>>);
 
 impl LiveStatus {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn begin_stage(&self, stage: &str) {
+    pub fn begin_stage(&self, stage: &str) {
         let mut state = self.state();
         stage.clone_into(&mut state.stage);
         state.runs = 0;
     }
 
-    pub(crate) fn begin_run(&self) {
+    pub fn begin_run(&self) {
         let mut state = self.state();
         state.runs += 1;
         state.log_line = None;
@@ -48,18 +48,18 @@ impl LiveStatus {
         self.advance(Phase::Boot.name(), 0);
     }
 
-    pub(crate) fn advance(&self, part: &str, simulated_us: u64) {
+    pub fn advance(&self, part: &str, simulated_us: u64) {
         let mut state = self.state();
         part.clone_into(&mut state.part);
         state.simulated_us = simulated_us;
     }
 
-    pub(crate) fn log(&self, node: &str, line: &str) {
+    pub fn log(&self, node: &str, line: &str) {
         self.state().log_line = Some(format!("{node}: {line}"));
     }
 
     /// Adds a line that must stay on the display.
-    pub(crate) fn announce(&self, line: &str) {
+    pub fn announce(&self, line: &str) {
         self.state().announcements.push(line.into());
     }
 }

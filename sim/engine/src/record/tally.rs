@@ -13,9 +13,9 @@ use crate::input::{
 };
 
 /// The prefix of the checks that count the faults at each site of a program. A report shows only their totals.
-pub(crate) const SITE: &str = "site: ";
+pub const SITE: &str = "site: ";
 /// The prefix of the check that counts the seeds after the long probe. A description of the work that it has not met follows.
-pub(crate) const AGE_LIMIT: &str = "age limit: ";
+pub const AGE_LIMIT: &str = "age limit: ";
 
 /// A category of counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -127,7 +127,7 @@ impl Tally {
     }
 
     /// Returns the counters of faults by their titles, in alphabetical order.
-    pub(crate) fn titled_faults(&self, style: StoryStyle) -> BTreeMap<&str, u64> {
+    pub fn titled_faults(&self, style: StoryStyle) -> BTreeMap<&str, u64> {
         let mut faults = BTreeMap::new();
         for (name, count) in self.of(Topic::Fault) {
             *faults.entry(title_of(name, style)).or_default() += count;
@@ -143,14 +143,14 @@ impl Tally {
     }
 
     /// Takes one increment of a counter back.
-    pub(crate) fn withdraw(&mut self, topic: Topic, name: &'static str) {
+    pub fn withdraw(&mut self, topic: Topic, name: &'static str) {
         if let Some(count) = self.0.remove(&(topic, name.into())) {
             self.add_many(topic, name, count - 1);
         }
     }
 
     /// Returns the number of faults. A hot spot only directs requests, so it does not count.
-    pub(crate) fn faults(&self) -> u64 {
+    pub fn faults(&self) -> u64 {
         self.total(Topic::Fault) - self.count(Topic::Fault, FaultName::HotSpot.name())
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The maximum number of loops of a run. Each may cost an attempt.
-pub(crate) const MAX_WAIT_LOOPS: usize = 16;
+pub const MAX_WAIT_LOOPS: usize = 16;
 
 /// The lines that describe the loops which a run knows. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -49,19 +49,19 @@ impl WaitLoops {
     }
 
     /// Returns a list with the same lines, which grows by itself.
-    pub(crate) fn fork(&self) -> Self {
+    pub fn fork(&self) -> Self {
         Self::of(self.lines())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.lock().is_empty()
     }
 }
 
-pub(crate) fn serialize<S: Serializer>(loops: &WaitLoops, target: S) -> Result<S::Ok, S::Error> {
+pub fn serialize<S: Serializer>(loops: &WaitLoops, target: S) -> Result<S::Ok, S::Error> {
     loops.lines().serialize(target)
 }
 
-pub(crate) fn deserialize<'de, D: Deserializer<'de>>(source: D) -> Result<WaitLoops, D::Error> {
+pub fn deserialize<'de, D: Deserializer<'de>>(source: D) -> Result<WaitLoops, D::Error> {
     Vec::deserialize(source).map(WaitLoops::of)
 }

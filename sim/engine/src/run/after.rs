@@ -192,7 +192,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Sends the final reads again. Their earlier results are discarded, as if they had failed.
-    pub(crate) fn repeat_final_reads(&mut self) {
+    pub fn repeat_final_reads(&mut self) {
         let mut reads = Vec::new();
         for op in self.history.iter_mut().filter(|op| op.client == AUDITOR) {
             if op.outcome.answer().is_some() && !self.operator.repeats(&op.action) {
@@ -206,7 +206,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Sends each final read once to each node that has not served it, until that node refuses one.
-    pub(crate) fn read_at_other_nodes(&mut self) {
+    pub fn read_at_other_nodes(&mut self) {
         let is_read = |op: &&RecordedOperationOf<S>| {
             op.client == AUDITOR
                 && op.outcome.answer().is_some()

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The reason for an unknown outcome when the client times out.
-pub(crate) const NO_ANSWER: &str = "no answer";
+pub const NO_ANSWER: &str = "no answer";
 
 /// The time for which a paced client waits after a request that fails at once, in microseconds.
 const BACKOFF_US: u64 = 200_000;
@@ -93,7 +93,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Adds an operation to the history, and delivers its request at once. Its index in the history is its ticket.
-    pub(super) fn invoke(&mut self, client: u32, node: u32, action: S::Action) {
+    pub fn invoke(&mut self, client: u32, node: u32, action: S::Action) {
         let index = self.history.len();
         let at = self.world.at();
         self.world.record(&Event::Invoked(index, client, node, &action));
@@ -216,7 +216,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Completes an operation, and schedules its client's next one.
-    pub(super) fn end(&mut self, index: usize, outcome: Outcome<S::Answer>) {
+    pub fn end(&mut self, index: usize, outcome: Outcome<S::Answer>) {
         let at = self.world.at();
         if let Outcome::Failed(reason) | Outcome::Unknown(reason) = &outcome {
             self.world.record(&Event::Unanswered(index, reason));

@@ -14,65 +14,65 @@ use crate::{
 };
 
 impl<S: HasProperties> Run<'_, S> {
-    pub(crate) fn control_mut(&mut self) -> &mut Control {
+    pub fn control_mut(&mut self) -> &mut Control {
         &mut self.control
     }
 
-    pub(crate) fn world(&self) -> &World<S> {
+    pub fn world(&self) -> &World<S> {
         &self.world
     }
 
-    pub(crate) fn world_mut(&mut self) -> &mut World<S> {
+    pub fn world_mut(&mut self) -> &mut World<S> {
         &mut self.world
     }
 
-    pub(crate) fn history(&self) -> &[RecordedOperationOf<S>] {
+    pub fn history(&self) -> &[RecordedOperationOf<S>] {
         &self.history
     }
 
     /// Returns the index of the oldest operation that has not ended.
-    pub(crate) fn oldest_pending(&self) -> Option<usize> {
+    pub fn oldest_pending(&self) -> Option<usize> {
         self.pending.first().copied()
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.phase == Phase::Over
     }
 
     /// Returns the time of the last healing, or `None` while faults occur.
-    pub(crate) fn healed_at(&self) -> Option<u64> {
+    pub fn healed_at(&self) -> Option<u64> {
         (!matches!(self.phase, Phase::Ready | Phase::Load)).then_some(self.healed_at)
     }
 
-    pub(crate) fn heal_now(&mut self) {
+    pub fn heal_now(&mut self) {
         if self.phase == Phase::Load {
             self.heal();
         }
     }
 
     /// Returns whether only [`end_now`](Self::end_now) is left.
-    pub(crate) fn awaits_end(&self) -> bool {
+    pub fn awaits_end(&self) -> bool {
         self.phase == Phase::Check
     }
 
-    pub(crate) fn end_now(&mut self) {
+    pub fn end_now(&mut self) {
         self.enter(Phase::Over, "over");
     }
 
     /// Starts a node that has been held back.
-    pub(crate) fn join(&mut self, node: u32, birth: S::Birth) {
+    pub fn join(&mut self, node: u32, birth: S::Birth) {
         self.world.join(node, birth, Vec::new());
         self.handle_exits();
     }
 
-    pub(crate) fn release_load(&mut self) {
+    pub fn release_load(&mut self) {
         for client in self.control.held_clients.take().unwrap_or_default() {
             self.world.wake(self.world.at(), Wake::Client(client));
         }
     }
 
     /// Invokes an operation that the scenario does not list, and returns its index in the history.
-    pub(crate) fn invoke_extra(&mut self, node: u32, action: S::Action) -> usize {
+    pub fn invoke_extra(&mut self, node: u32, action: S::Action) -> usize {
         let index = self.history.len();
         let client = u32::try_from(self.clients.len()).expect("the client count fits in u32");
         self.invoke(client, node, action);
@@ -81,7 +81,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Invokes operations at once, each from a new client and with this timeout. Returns their indices in the history.
-    pub(crate) fn invoke_burst(
+    pub fn invoke_burst(
         &mut self,
         requests: Vec<(u32, S::Action)>,
         timeout_us: u64,
@@ -100,7 +100,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Ends an operation, unless a crash already has.
-    pub(crate) fn complete_operation(&mut self, index: usize, outcome: Outcome<S::Answer>) {
+    pub fn complete_operation(&mut self, index: usize, outcome: Outcome<S::Answer>) {
         if !self.pending.contains(&index) {
             return;
         }
@@ -114,14 +114,14 @@ impl<S: HasProperties> Run<'_, S> {
 
     /// Begins a fault that lasts until [`end_open_fault`](Self::end_open_fault), or until the run heals. It does
     /// nothing if such a fault is active.
-    pub(crate) fn begin_open_fault(&mut self, kind: FaultKind) {
+    pub fn begin_open_fault(&mut self, kind: FaultKind) {
         if self.phase == Phase::Load && self.active_fault(&kind).is_none() {
             let fault = PlannedFault::new(self.world.at(), MAX_US, kind);
             self.planned_fault_begins(fault, Origin::Run);
         }
     }
 
-    pub(crate) fn end_open_fault(&mut self, kind: &FaultKind) {
+    pub fn end_open_fault(&mut self, kind: &FaultKind) {
         if let Some(index) = self.active_fault(kind) {
             self.fault_ends(index);
             self.handle_replies();
@@ -133,7 +133,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Restarts a node with an empty journal, and no files.
-    pub(crate) fn wipe(&mut self, node: u32) {
+    pub fn wipe(&mut self, node: u32) {
         self.crash(node, CrashKind::Power);
         self.world.log_wipe(node);
 
@@ -148,7 +148,7 @@ impl<S: HasProperties> Run<'_, S> {
         self.world.restart(node);
     }
 
-    pub(crate) fn stop_for_good(&mut self, node: u32) {
+    pub fn stop_for_good(&mut self, node: u32) {
         self.fail_permanently(node);
     }
 }

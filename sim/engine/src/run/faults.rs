@@ -242,7 +242,7 @@ impl<S: HasProperties> Run<'_, S> {
     }
 
     /// Crashes a node. Its pending operations end with an unknown outcome, because they may have taken effect.
-    pub(super) fn crash(&mut self, node: u32, kind: CrashKind) {
+    pub fn crash(&mut self, node: u32, kind: CrashKind) {
         self.world.crash(node, kind);
 
         let targets_node = |index: &usize| self.history[*index].node == node;

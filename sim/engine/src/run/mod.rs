@@ -22,8 +22,8 @@ mod control;
 mod faults;
 mod load;
 mod omissions;
-pub(crate) mod operator;
-pub(crate) mod property;
+pub mod operator;
+pub mod property;
 mod script;
 mod verdict;
 
@@ -51,19 +51,19 @@ use crate::{
 /// The property that is violated if a converged cluster does not serve requests.
 pub const LIVENESS: &str = "liveness";
 /// The property of a failure that is not a finding: a mistake in the options, an unusable file, or a limit of the simulation.
-pub(crate) const CONFIGURATION: &str = "configuration";
+pub const CONFIGURATION: &str = "configuration";
 /// The property that is violated if a node's step, messages or timers exceed a limit.
-pub(crate) const RUNAWAY: &str = "runaway";
+pub const RUNAWAY: &str = "runaway";
 /// The property that is violated if a program exits. The first clause of its message ends with the code or the signal, and
 /// the indented lines are the log.
-pub(crate) const EXIT: &str = "exit";
+pub const EXIT: &str = "exit";
 
 /// The property that is violated if a run takes too many steps.
-pub(crate) const STEP_LIMIT: &str = "step limit";
+pub const STEP_LIMIT: &str = "step limit";
 /// The property that is violated if a converged node lacks an acknowledged write.
-pub(crate) const LOST_WRITE: &str = "lost write";
+pub const LOST_WRITE: &str = "lost write";
 /// The event that counts aimed faults.
-pub(crate) const AIMED_FAULT: &str = "aimed fault";
+pub const AIMED_FAULT: &str = "aimed fault";
 
 /// Runs a scenario to completion. With `keep_text`, the verdict includes the log's text and the story events.
 pub fn run<S: HasProperties>(scenario: &ScenarioOf<S>, keep_text: bool) -> Verdict<S> {
@@ -95,7 +95,7 @@ pub fn pinned<S: HasProperties, C: Clone>(
 
 /// The source of a fault.
 #[derive(Clone, Copy, PartialEq)]
-enum Origin {
+pub enum Origin {
     /// The plan lists it.
     Plan,
     /// It is the effect of a planned fault at a site.
@@ -169,21 +169,21 @@ enum Phase {
 
 /// The parts of a run that its controller takes over. By default there are none.
 #[derive(Default)]
-pub(crate) struct Control {
+pub struct Control {
     /// Whether operations have no timeout, because their clients decide when they end.
-    pub(crate) has_own_clients: bool,
+    pub has_own_clients: bool,
     /// Whether the faults heal at [`Run::heal_now`], and not at the scenario's time.
-    pub(crate) heals_on_demand: bool,
+    pub heals_on_demand: bool,
     /// Whether a run that has settled goes on until [`Run::end_now`].
-    pub(crate) ends_on_demand: bool,
+    pub ends_on_demand: bool,
     /// Whether faults that are due do not begin.
-    pub(crate) skips_faults: bool,
+    pub skips_faults: bool,
     /// The latest time at which it had work with a time limit of its own. The limit on convergence does not count until then.
-    pub(crate) busy_at_us: u64,
+    pub busy_at_us: u64,
     /// The timeout of the operations that begin now, if it is not the scenario's.
     pub(crate) timeout_us: Option<u64>,
     /// The clients that wait for [`Run::release_load`], if the load is held.
-    pub(crate) held_clients: Option<Vec<usize>>,
+    pub held_clients: Option<Vec<usize>>,
 }
 
 /// A run in progress. [`run`], or a runtime of the caller's, advances it from one event time to the next.
@@ -340,7 +340,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
     }
 
     /// Returns the number of messages, timers and other events that are pending.
-    pub(crate) fn pending_events(&self) -> usize {
+    pub fn pending_events(&self) -> usize {
         self.world.pending_events()
     }
 
@@ -421,7 +421,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
     }
 
     /// Ends the run. Only the first violation is kept.
-    pub(crate) fn fail(&mut self, violation: Violation) {
+    pub fn fail(&mut self, violation: Violation) {
         self.violation.get_or_insert(violation);
         self.phase = Phase::Over;
     }

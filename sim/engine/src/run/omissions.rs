@@ -9,13 +9,7 @@ use crate::{
 
 impl<S: HasProperties> Run<'_, S> {
     /// Records a fault that does not happen, unless the plan has no part in it.
-    pub(super) fn omit(
-        &mut self,
-        at_us: u64,
-        kind: &FaultKind,
-        origin: Origin,
-        reason: &'static str,
-    ) {
+    pub fn omit(&mut self, at_us: u64, kind: &FaultKind, origin: Origin, reason: &'static str) {
         if origin != Origin::Run {
             self.world.omit_fault(at_us, kind, reason);
         }

@@ -11,7 +11,7 @@ use crate::{
 
 impl<S: HasProperties> Run<'_, S> {
     /// Executes step `at` of the script. After the last step, normal random scheduling resumes.
-    pub(super) fn script(&mut self, at: usize) {
+    pub fn script(&mut self, at: usize) {
         let Some(step) = self.scenario.script.get(at) else {
             self.enter(Phase::Load, "the script is over");
             self.world.end_script();

@@ -46,7 +46,7 @@ pub struct Verdict<S: HasProperties> {
 
 impl<S: HasProperties> Verdict<S> {
     /// Iterates over the planned and aimed faults that began, if the run had `keep_text`.
-    pub(crate) fn planned_faults(&self) -> impl Iterator<Item = PlannedFault> {
+    pub fn planned_faults(&self) -> impl Iterator<Item = PlannedFault> {
         self.told.iter().filter_map(|(_, event)| match Annotation::of(event)? {
             Annotation::FaultBegan(fault) => Some(fault),
             _ => None,

@@ -1,7 +1,7 @@
 //! Ready-made sequential specifications: a register, a key-value map, a counter and a lock.
 //!
 //! A specification says what a system would answer if it ran on one machine, one request at a time. Name one as the
-//! `Spec` of a [`Node`](crate::Node). The harness then generates the clients' requests from it, and checks the
+//! `Spec` of a `Node`. The harness then generates the clients' requests from it, and checks the
 //! responses against it. For any other interface, implement [`Spec`](crate::Spec) yourself.
 //!
 //! | Specification | Requests |

@@ -9,7 +9,7 @@ mod faults;
 mod journal;
 mod lines;
 pub mod narrator;
-pub(crate) mod omissions;
+pub mod omissions;
 mod operation;
 pub mod timeline;
 
@@ -17,7 +17,8 @@ use std::{fmt::Write as _, path::Path};
 
 use serde_json::{Value, json};
 
-pub(crate) use self::abridge::{COMMAND, COMMAND_RESULT};
+pub use self::abridge::COMMAND;
+pub use self::abridge::COMMAND_RESULT;
 use self::{
     abridge::{Lines, NECESSARY},
     lines::{is_about_progress, lines},
@@ -63,7 +64,7 @@ pub fn story_of_file<S: HasNarrator>(
 }
 
 /// Returns the lines that the story of a run of programs shows, unwrapped, each with its time in microseconds.
-pub(crate) fn timed_lines<S: HasNarrator>(
+pub fn timed_lines<S: HasNarrator>(
     file: Option<&Path>,
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
@@ -280,7 +281,7 @@ fn summary<S: HasNarrator>(
 }
 
 /// Returns the last notes of a run, each on a new line, for an error that has no story.
-pub(crate) fn last_notes<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setup) -> String {
+pub fn last_notes<S: HasNarrator>(verdict: &Verdict<S>, cluster: &S::Setup) -> String {
     const MAX_NOTES: usize = 10;
     let names = cluster.node_names();
 

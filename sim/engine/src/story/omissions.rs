@@ -14,22 +14,22 @@ const MAX_LISTED: usize = 4;
 
 /// A part of a plan that has not happened, in words.
 #[derive(Serialize)]
-pub(crate) struct Omitted {
+pub struct Omitted {
     at_us: u64,
     what: String,
     reason: String,
     #[serde(skip)]
-    pub(crate) fault: Option<FaultKind>,
+    pub fault: Option<FaultKind>,
 }
 
 impl Omitted {
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         format!("at {}{TIED}ms, {}: {}", ms(self.at_us), self.what, self.reason)
     }
 }
 
 /// Returns the parts of a run's plan that have not happened, the most important first.
-pub(crate) fn omitted<S: HasProperties>(verdict: &Verdict<S>) -> Vec<Omitted> {
+pub fn omitted<S: HasProperties>(verdict: &Verdict<S>) -> Vec<Omitted> {
     // They are the last events.
     let mut omitted = Vec::<Omitted>::new();
     for (_, event) in verdict.told.iter().rev() {

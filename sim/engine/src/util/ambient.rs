@@ -15,7 +15,7 @@ use super::random::derive_seed;
 /// The monotonic clock at the start of a run. Code may subtract from an `Instant`, which panics below zero.
 const MONOTONIC_ORIGIN: Duration = Duration::from_secs(1 << 24);
 
-/// The proof that a test links the crate `hooks`. See [`Sim::hooks`](crate::Sim::hooks).
+/// The proof that a test links the crate `hooks`. See `Sim::hooks`.
 #[derive(Clone, Copy, Debug)]
 pub struct Hooks(());
 
@@ -41,7 +41,7 @@ pub enum Escape {
 
 /// What a run's thread sees of the system.
 #[derive(Clone, Copy)]
-pub(crate) struct Ambient {
+pub struct Ambient {
     seed: u64,
     wall: Duration,
     monotonic: Duration,
@@ -100,7 +100,7 @@ pub fn report(escape: impl FnOnce() -> Option<Escape>) {
     }
 }
 
-pub(crate) fn record_escapes(new: impl IntoIterator<Item = Escape>) {
+pub fn record_escapes(new: impl IntoIterator<Item = Escape>) {
     let _ = ESCAPES.try_with(|escapes| {
         let mut escapes = escapes.borrow_mut();
         for escape in new {
@@ -114,7 +114,7 @@ pub(crate) fn record_escapes(new: impl IntoIterator<Item = Escape>) {
 }
 
 /// Makes this thread, which must be new, follow a seed.
-pub(crate) fn begin_run(seed: u64, wall: Duration) {
+pub fn begin_run(seed: u64, wall: Duration) {
     let ambient =
         Ambient { seed, wall, monotonic: Duration::ZERO, steps: 0, draws: 0, is_in_node: false };
     AMBIENT.set(Some(ambient));
@@ -123,16 +123,12 @@ pub(crate) fn begin_run(seed: u64, wall: Duration) {
 }
 
 /// Replaces the state of this thread, and returns the previous one.
-#[cfg_attr(
-    not(all(feature = "async", tokio_unstable)),
-    allow(dead_code, reason = "only a service has jobs")
-)]
-pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
+pub fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
     AMBIENT.replace(ambient)
 }
 
 /// Begins a step of a node with these clocks.
-pub(crate) fn begin_step(wall: Duration, monotonic: Duration) {
+pub fn begin_step(wall: Duration, monotonic: Duration) {
     update(|ambient| {
         let steps = ambient.steps + 1;
         *ambient = Ambient { wall, monotonic, steps, draws: 0, is_in_node: true, ..*ambient };
@@ -140,17 +136,13 @@ pub(crate) fn begin_step(wall: Duration, monotonic: Duration) {
 }
 
 /// Ends a step, and returns its escapes.
-pub(crate) fn end_step() -> Vec<Escape> {
+pub fn end_step() -> Vec<Escape> {
     update(|ambient| ambient.is_in_node = false);
     ESCAPES.take()
 }
 
 /// Runs the harness's own code in a step. Its use of the real machine is not an escape.
-#[cfg_attr(
-    not(all(feature = "async", tokio_unstable)),
-    allow(dead_code, reason = "only a service needs it")
-)]
-pub(crate) fn exempt<T>(action: impl FnOnce() -> T) -> T {
+pub fn exempt<T>(action: impl FnOnce() -> T) -> T {
     let was_in_node = update(|ambient| std::mem::take(&mut ambient.is_in_node));
     let result = action();
     update(|ambient| ambient.is_in_node = was_in_node == Some(true));
@@ -158,7 +150,7 @@ pub(crate) fn exempt<T>(action: impl FnOnce() -> T) -> T {
 }
 
 /// Returns whether std's clock and hash maps follow a seed in this program.
-pub(crate) fn hooks_work() -> bool {
+pub fn hooks_work() -> bool {
     const WALL: Duration = Duration::from_secs(1);
     let probe = || {
         begin_run(0, WALL);

@@ -6,7 +6,7 @@
 /// of its line, because it is usually the start of a truncated value.
 ///
 /// A second call changes nothing, unless a name contains the default name of another node, as in `["bucket", "n1"]`.
-pub(crate) fn with_node_names(text: &str, names: &[String]) -> String {
+pub fn with_node_names(text: &str, names: &[String]) -> String {
     let mut named = String::with_capacity(text.len());
     let mut is_quoted = false;
     let mut rest = text;

@@ -14,7 +14,7 @@ use std::{
 use super::abort::block_before_abort;
 
 /// Extracts the message from a panic payload.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+pub fn panic_text(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
     text.unwrap_or_else(|| "without a message".into())
@@ -36,8 +36,8 @@ pub(crate) fn panic_location(report: &str) -> Option<&str> {
 
 /// A panic that the hook has seen.
 #[derive(Clone)]
-pub(crate) struct Panic {
-    pub(crate) message: String,
+pub struct Panic {
+    pub message: String,
     location: String,
 }
 
@@ -49,10 +49,10 @@ impl fmt::Display for Panic {
 
 /// The hook's report on a thread, for its watchdog.
 #[derive(Default)]
-pub(crate) struct AbortTrap {
-    pub(crate) has_panicked: AtomicBool,
+pub struct AbortTrap {
+    pub has_panicked: AtomicBool,
     /// The first panic of a thread that would abort the process, and blocks forever instead.
-    pub(crate) fatal_panic: OnceLock<Panic>,
+    pub fatal_panic: OnceLock<Panic>,
 }
 
 thread_local! {
@@ -69,7 +69,7 @@ const TOKIO_SHUTDOWN: &str = "a spawned task panicked and the runtime";
 
 /// Installs a panic hook that keeps each thread's first and last panic, and passes those of threads that are not quiet
 /// to the existing hook.
-pub(crate) fn track_panics() {
+pub fn track_panics() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let previous = std::panic::take_hook();
@@ -113,24 +113,24 @@ fn report_to_trap(info: &PanicHookInfo<'_>) {
 }
 
 /// Makes the current thread set `trap` and block, where it would abort the process.
-pub(crate) fn trap_aborts(trap: &Arc<AbortTrap>) {
+pub fn trap_aborts(trap: &Arc<AbortTrap>) {
     track_panics();
     ABORT_TRAP.set(Some(trap.clone()));
 }
 
 /// Stops panics of the current thread from being printed. A search calls this on the threads of its runs, so that a
 /// panic appears once, when its scenario is replayed.
-pub(crate) fn quiet_this_thread() {
+pub fn quiet_this_thread() {
     track_panics();
     IS_QUIET.set(true);
 }
 
-pub(crate) fn is_quiet() -> bool {
+pub fn is_quiet() -> bool {
     IS_QUIET.get()
 }
 
 /// Runs `action`, and returns the description of its panic instead of printing it.
-pub(crate) fn catch_quietly<T>(action: impl FnOnce() -> T) -> Result<T, String> {
+pub fn catch_quietly<T>(action: impl FnOnce() -> T) -> Result<T, String> {
     let was_quiet = IS_QUIET.replace(true);
     let result = catch_unwind(AssertUnwindSafe(action));
     IS_QUIET.set(was_quiet);
@@ -139,17 +139,17 @@ pub(crate) fn catch_quietly<T>(action: impl FnOnce() -> T) -> Result<T, String> 
 
 /// Makes this thread's next panic its first.
 #[inline]
-pub(crate) fn forget_panics() {
+pub fn forget_panics() {
     HAS_PANICKED.set(false);
 }
 
 /// Returns this thread's first panic since [`forget_panics`].
-pub(crate) fn first_panic() -> Option<Panic> {
+pub fn first_panic() -> Option<Panic> {
     FIRST_PANIC.with_borrow(|first| first.clone().filter(|_| HAS_PANICKED.get()))
 }
 
 /// Describes a panic that this thread has just caught, with its file and line.
-pub(crate) fn describe_panic(payload: &(dyn Any + Send)) -> String {
+pub fn describe_panic(payload: &(dyn Any + Send)) -> String {
     let message = panic_text(payload);
     let last = LAST_PANIC.take().filter(|last| last.message == message);
     last.map_or(message, |last| last.to_string())

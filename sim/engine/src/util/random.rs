@@ -16,7 +16,7 @@ use rand_chacha::{
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Derives a seed from several numbers. Unlike with XOR, no difference in one of them cancels a difference in another.
-pub(crate) fn derive_seed(parts: [u64; 3]) -> u64 {
+pub fn derive_seed(parts: [u64; 3]) -> u64 {
     xxh3_64(parts.map(u64::to_le_bytes).as_flattened())
 }
 

@@ -62,7 +62,7 @@ impl Drop for StatusLine {
     }
 }
 
-pub(crate) fn style(has_bar: bool) -> ProgressStyle {
+pub fn style(has_bar: bool) -> ProgressStyle {
     let template =
         if has_bar { "{elapsed:>3} {bar:20} {wide_msg}" } else { "{elapsed:>3} {wide_msg}" };
     ProgressStyle::with_template(template).expect("the template is valid")

@@ -25,7 +25,7 @@ pub fn width() -> usize {
 }
 
 /// Like [`width`], with the width to assume when there is no terminal.
-pub(crate) fn width_or(default: usize) -> usize {
+pub fn width_or(default: usize) -> usize {
     let from_env = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
     let from_terminal = || comfy_table::Table::new().width().map(usize::from);
     from_env.or_else(from_terminal).unwrap_or(default).clamp(MIN_WIDTH, MAX_WIDTH)
@@ -127,7 +127,7 @@ pub fn shell_word(word: &Path) -> String {
 }
 
 /// Returns a property's name as the static string that a violation needs. Leaks each distinct name once.
-pub(crate) fn intern(name: String) -> &'static str {
+pub fn intern(name: String) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
 
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -201,7 +201,7 @@ pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a s
 const MAX_CHARS: usize = 160;
 
 /// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
-pub(crate) fn truncated(text: String) -> String {
+pub fn truncated(text: String) -> String {
     truncated_to(text, MAX_CHARS)
 }
 
@@ -214,7 +214,7 @@ pub(crate) fn truncated_to(mut text: String, max_chars: usize) -> String {
 }
 
 /// Returns the `Debug` output of a value, cut after about `max_bytes`. The rest is never formatted.
-pub(crate) fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String {
+pub fn abridged(value: &dyn std::fmt::Debug, max_bytes: usize) -> String {
     use std::fmt::{Error, Result, Write};
 
     /// A writer that fails once it is full, which stops the formatting.

@@ -5,9 +5,9 @@ use std::{cell::Cell, fs::File, io::Read as _};
 
 /// Numbers of system calls.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct ThreadIo {
-    pub(crate) reads: u64,
-    pub(crate) writes: u64,
+pub struct ThreadIo {
+    pub reads: u64,
+    pub writes: u64,
 }
 
 thread_local! {
@@ -20,7 +20,7 @@ thread_local! {
 impl ThreadIo {
     /// Returns this thread's calls since it started or last called this. There are none where the system does not count
     /// them.
-    pub(crate) fn take() -> Self {
+    pub fn take() -> Self {
         let mut calls = DELEGATED.take();
         if let Some(total) = Self::read_counters() {
             let before = TAKEN.replace(Self { reads: total.reads + 1, writes: total.writes });
@@ -31,11 +31,7 @@ impl ThreadIo {
     }
 
     /// Adds the calls of another thread to those of this one.
-    #[cfg_attr(
-        not(all(feature = "async", tokio_unstable)),
-        allow(dead_code, reason = "only a service has jobs")
-    )]
-    pub(crate) fn adopt(self) {
+    pub fn adopt(self) {
         let Self { reads, writes } = DELEGATED.get();
         DELEGATED.set(Self { reads: reads + self.reads, writes: writes + self.writes });
     }

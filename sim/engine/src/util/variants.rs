@@ -1,7 +1,7 @@
 //! The names of types and variants in `Debug` output, which classify values of types that the harness does not know.
 
 /// Iterates over the capitalized words and the booleans of `text`, outside string literals.
-pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
+pub fn names(text: &str) -> impl Iterator<Item = &str> {
     let bytes = text.as_bytes();
     let mut at = 0;
     let is_in_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii();

@@ -4,7 +4,7 @@
 const MIN_ID_DIGITS: usize = 4;
 
 /// Iterates over the words of a text, without its numbers and ids.
-pub(crate) fn constant_words(text: &str) -> impl Iterator<Item = &str> {
+pub fn constant_words(text: &str) -> impl Iterator<Item = &str> {
     let compounds = text.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
     compounds.flat_map(|compound| {
         // One UUID in twenty has a group without a digit. The other groups give it away.
@@ -14,7 +14,7 @@ pub(crate) fn constant_words(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-pub(crate) fn has_digit(word: &str) -> bool {
+pub fn has_digit(word: &str) -> bool {
     word.bytes().any(|byte| byte.is_ascii_digit())
 }
 

@@ -16,9 +16,9 @@ use crate::{
 };
 
 /// The property that a history violates if the specification cannot explain it.
-pub(crate) const LINEARIZABILITY: &str = "linearizability";
+pub const LINEARIZABILITY: &str = "linearizability";
 /// Reported if the checker ran out of its budget, so that an unchecked history never counts as a pass.
-pub(crate) const UNDECIDED: &str = "linearizability undecided";
+pub const UNDECIDED: &str = "linearizability undecided";
 
 /// An operation in a history of the workload `W`.
 pub type OperationOf<W> = RecordedOperation<<W as Workload>::Request, <W as Workload>::Response>;
@@ -164,7 +164,7 @@ impl<S: Spec> Workload for S {
 }
 
 /// The `Spec` of a node that serves the requests of the workload `W`, which has no sequential specification. Pass the
-/// workload itself to [`Sim::workload`](crate::Sim::workload).
+/// workload itself to `Sim::workload`.
 #[derive_where(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Requests<W>(PhantomData<fn() -> W>);
 

@@ -43,7 +43,8 @@ mod transactions;
 mod unique_ids;
 mod validation;
 
-pub(crate) use self::interface::{LINEARIZABILITY, UNDECIDED};
+pub use self::interface::LINEARIZABILITY;
+pub use self::interface::UNDECIDED;
 pub use self::{
     anomaly::{Anomaly, Dependency},
     bank::{Bank, BankRequest, BankResponse},

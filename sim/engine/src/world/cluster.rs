@@ -85,9 +85,9 @@ pub struct World<S: HasInvariants> {
     /// The event log.
     pub log: Log<S>,
     /// The faults that have happened, if a check reads them.
-    pub(crate) fault_log: Option<FaultLog>,
+    pub fault_log: Option<FaultLog>,
     /// The parts of the plan that have not happened, if the log keeps its text.
-    pub(crate) omissions: Vec<Omission>,
+    pub omissions: Vec<Omission>,
     /// The run's counters.
     pub tally: Tally,
     /// The counters of the hot path, which [`Self::close`] moves into the tally.
@@ -97,7 +97,7 @@ pub struct World<S: HasInvariants> {
     /// The number of messages sent.
     pub(crate) sent: u64,
     /// The same, without the acknowledgements and probes of streams.
-    pub(crate) sent_by_nodes: u64,
+    pub sent_by_nodes: u64,
     /// An empty buffer, kept to reuse the previous step's allocations.
     pub(super) spare: Option<Box<Effects<S>>>,
     /// Replies to clients, which the run drains after each event.
@@ -105,7 +105,7 @@ pub struct World<S: HasInvariants> {
     /// The invariant checker.
     pub watch: S::Watch,
     /// The first violation detected during a step.
-    pub(crate) violated: Option<Violation>,
+    pub violated: Option<Violation>,
     /// Whether no further node can start.
     pub(crate) has_fixed_nodes: bool,
     /// The node that is kept stale.
@@ -120,7 +120,7 @@ pub struct World<S: HasInvariants> {
     pub(crate) tuning: Option<Rc<dyn Any>>,
     /// The source of aimed faults, until the run heals.
     pub(crate) aim: Option<Aim>,
-    pub(crate) sites: Sites,
+    pub sites: Sites,
     /// Each node's end of each connection, if links are ordered.
     pub(super) connections: Option<BTreeMap<(u32, u32), Endpoint>>,
     /// The active faults that hold events back, and those events.
@@ -202,7 +202,7 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Returns the time since the run began.
-    pub(crate) fn elapsed(&self) -> Duration {
+    pub fn elapsed(&self) -> Duration {
         Duration::from_micros(self.at)
     }
 
@@ -261,7 +261,7 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Fires a timer of a node one microsecond from now.
-    pub(crate) fn fire_now(&mut self, node: u32, timer: S::Timer) {
+    pub fn fire_now(&mut self, node: u32, timer: S::Timer) {
         let starts = self.hosts.get(node).map_or(0, |host| host.starts);
         self.schedule_now(QueuedEvent::Timer { node, starts, timer });
     }

@@ -25,7 +25,7 @@ const ARMED_US: u64 = 500_000;
 
 impl<S: HasInvariants> World<S> {
     /// Gives each host a volume.
-    pub(crate) fn attach_volumes(&mut self, seed: u64) {
+    pub fn attach_volumes(&mut self, seed: u64) {
         for (node, host) in (1_u32..).zip(&self.hosts.0) {
             let volume = Volume::new(VolumeOptions {
                 seed: derive_seed([seed, node.into(), 0]),
@@ -49,13 +49,13 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Begins to aim crashes at the file operations of some nodes.
-    pub(crate) fn aim_at_files(&self, aiming: &Aiming) {
+    pub fn aim_at_files(&self, aiming: &Aiming) {
         for volume in aiming.file_nodes.iter().filter_map(|node| self.volume(*node)) {
             volume.aim(aiming.files, aiming.from_us);
         }
     }
 
-    pub(crate) fn volume(&self, node: u32) -> Option<Volume> {
+    pub fn volume(&self, node: u32) -> Option<Volume> {
         self.hosts.get(node)?.io.0.borrow().volume.clone()
     }
 

@@ -5,7 +5,7 @@ use crate::world::{cluster::World, invariant::HasInvariants};
 impl<S: HasInvariants> World<S> {
     /// Lets no message take longer than its link's latency once the faults have healed. Otherwise links keep their rate of
     /// reordering.
-    pub(crate) fn bound_healed_latency(&mut self) {
+    pub fn bound_healed_latency(&mut self) {
         self.network.bounds_healed_latency = true;
     }
 

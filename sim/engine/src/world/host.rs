@@ -28,18 +28,18 @@ impl CrashPoint {
 }
 
 /// A machine on which a node may run.
-pub(crate) struct Host<S: System> {
-    pub(crate) clock: NodeClock,
+pub struct Host<S: System> {
+    pub clock: NodeClock,
     /// The time of the wall clock's last jump.
     pub(crate) jumped: Option<u64>,
     pub(crate) io: Io<S>,
     /// The disk, if the system has its own journal.
     pub(crate) storage: Option<Storage<S::Entry>>,
-    pub(crate) node: Option<S::Node>,
+    pub node: Option<S::Node>,
     /// The start arguments of the process. `None` if it must not start.
     pub(crate) start_args: Option<S::Birth>,
     /// The number of starts (the incarnation). Timers and fsyncs of earlier incarnations are ignored.
-    pub(crate) starts: u32,
+    pub starts: u32,
     /// Whether the machine has outlived its last process.
     pub(crate) is_kernel_alive: bool,
     /// The numbers of active faults that keep the node down, and paused.
@@ -78,11 +78,11 @@ impl<S: System> Host<S> {
 pub struct Hosts<S: System>(pub(crate) Vec<Host<S>>);
 
 impl<S: System> Hosts<S> {
-    pub(crate) fn get(&self, node: u32) -> Option<&Host<S>> {
+    pub fn get(&self, node: u32) -> Option<&Host<S>> {
         self.0.get((node as usize).checked_sub(1)?)
     }
 
-    pub(crate) fn get_mut(&mut self, node: u32) -> Option<&mut Host<S>> {
+    pub fn get_mut(&mut self, node: u32) -> Option<&mut Host<S>> {
         self.0.get_mut((node as usize).checked_sub(1)?)
     }
 

@@ -31,7 +31,7 @@ struct Flow {
 }
 
 #[derive(Default)]
-pub(super) struct MessageSites {
+pub struct MessageSites {
     /// The flows whose latest segment was full, so that its message goes on.
     unfinished: BTreeSet<Flow>,
 }

@@ -22,7 +22,7 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Records that an action or an administrative step has not begun.
-    pub(crate) fn omit_step(&mut self, at_us: u64, step: &dyn ToString, reason: &'static str) {
+    pub fn omit_step(&mut self, at_us: u64, step: &dyn ToString, reason: &'static str) {
         if self.log.keeps_text() {
             let subject = Subject::Work(step.to_string());
             self.omissions.push(Omission { at_us, subject, reason });

@@ -27,7 +27,7 @@ const ROT_BLOCK_BYTES: u64 = 512;
 
 /// The way in which a process crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CrashKind {
+pub enum CrashKind {
     /// Only the process dies. Its writes remain in the page cache.
     Process,
     /// The host loses power.

@@ -42,7 +42,7 @@ impl<S: HasInvariants> World<S> {
     }
 
     /// Keeps a node from starting until it [joins](Self::join).
-    pub(crate) fn hold_back(&mut self, node: u32) {
+    pub fn hold_back(&mut self, node: u32) {
         if let Some(host) = self.host(node) {
             host.start_args = None;
         }

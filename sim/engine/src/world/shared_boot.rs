@@ -15,14 +15,14 @@ fn capped((min, max): (u64, u64), cap: u64) -> (u64, u64) {
 }
 
 impl<S: HasInvariants> World<S> {
-    pub(crate) fn begin_shared_boot(&mut self, boot_seed: u64, usual: Link) {
+    pub fn begin_shared_boot(&mut self, boot_seed: u64, usual: Link) {
         let latency_us = capped(usual.latency_us, MAX_LATENCY_US);
         let link = Link { latency_us, loss: 0, duplicate: 0, reorder: 0 };
         self.network.reseed(Random::new(boot_seed, "boot"), link);
         self.reseed_volumes(boot_seed, capped(self.setup.sync_us(), MAX_SYNC_US));
     }
 
-    pub(crate) fn end_shared_boot(&mut self, seed: u64, usual: Link) {
+    pub fn end_shared_boot(&mut self, seed: u64, usual: Link) {
         self.network.reseed(Random::new(seed, "network"), usual);
         self.reseed_volumes(seed, self.setup.sync_us());
     }

@@ -29,7 +29,7 @@ const DOWNTIME_US: u64 = 20_000;
 
 impl<S: HasInvariants> World<S> {
     /// Watches sites until the load ends at this time, or with `None` no more.
-    pub(crate) fn watch_sites(&mut self, until_us: Option<u64>) {
+    pub fn watch_sites(&mut self, until_us: Option<u64>) {
         self.sites.watched_until_us = until_us;
         self.publish_sites();
     }

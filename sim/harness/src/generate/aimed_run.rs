@@ -1,12 +1,7 @@
 //! The generation of a node's aimed runs. Each kind of fault has a random stream of its own, so turning one off leaves the
 //! others as they are.
 
-use super::{
-    faults::add_node_faults,
-    role_plans::cut_off_nodes,
-    settings::{SYNC_US, Settings},
-};
-use crate::{
+use sim_engine::{
     explore::{
         aimed::{self, Profile},
         swarm::{pick, subset},
@@ -16,11 +11,17 @@ use crate::{
         network::Link,
         plan::{Aiming, PlannedFault},
     },
-    node::{
-        checks::Checks,
-        scenario::{Cluster, Plan},
-    },
     util::random::Random,
+};
+
+use super::{
+    faults::add_node_faults,
+    role_plans::cut_off_nodes,
+    settings::{SYNC_US, Settings},
+};
+use crate::node::{
+    checks::Checks,
+    scenario::{Cluster, Plan},
 };
 
 /// The longest timer that an outage outlasts, and the longest outage, in milliseconds.
@@ -52,7 +53,6 @@ pub(crate) fn outage_ms(
 
 impl Settings {
     /// Generates a run with gray failures and aimed faults.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn aimed(&self, seed: u64, checks: &Checks) -> Plan {
         let mut random = Random::new(seed, "aimed run");
         let mut plan = if self.has_leader_churn(seed, checks) {
@@ -87,7 +87,6 @@ impl Settings {
     }
 
     /// Generates a run of the seed's [`Profile`], with an intensity of its own.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn of_profile(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
         let profile = Profile::of(seed);
         // Each new request repairs some of what an isolation has left half done, so such a run has fewer.
@@ -122,7 +121,6 @@ impl Settings {
 
     /// Generates a run in which each node that gathers a quorum is at once isolated with a minority, and gets all requests and
     /// the late duplicates of earlier messages. One leader after another then logs entries that the next overwrites.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn leader_churn(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
         let settings = Self { operations: self.operations.div_ceil(3), ..self.clone() };
         let mut plan = Plan::from(settings.scenario(seed, checks));
@@ -145,7 +143,6 @@ impl Settings {
 
     /// Generates a run in which power fails right after replies. Its disks are slower than its network, so that a reply can
     /// overtake an fsync.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn power_cuts(&self, seed: u64, checks: &Checks, random: &mut Random) -> Plan {
         let mut plan = Plan::from(self.scenario(seed, checks));
         plan.faults.clear();
@@ -165,7 +162,6 @@ impl Settings {
     }
 
     /// Generates a run whose only fault is an outage of some nodes, with the usual duration of load around it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn long_outage(&self, seed: u64, outage_ms: u64, checks: &Checks) -> Option<Plan> {
         let mut random = Random::new(seed, FaultName::LongOutage.name());
         let settings = Self { load_ms: self.load_ms + outage_ms, ..self.clone() };

@@ -1,11 +1,12 @@
 //! The generator of each type of fault. Those that are listed here draw from a random stream with the fault's name, so a new
 //! one shifts no other draw.
 
-use crate::{
+use sim_engine::{
     input::{fault::FaultKind, fault_table::FaultName, plan::PlannedFault},
-    node::{checks::Checks, scenario::Plan},
     util::random::Random,
 };
+
+use crate::node::{checks::Checks, scenario::Plan};
 
 /// The share of the aimed runs in which streams are reset, and the maximum number of resets in a second.
 const RESET_SHARE: f64 = 0.4;
@@ -39,32 +40,8 @@ pub(super) fn source(fault: FaultName) -> Source {
         FaultName::FailedFsync => Source::FailingDisk(FaultKind::FailedFsync),
         FaultName::Corruption => Source::FailingDisk(FaultKind::Corruption),
 
-        // In `explore::swarm`.
-        FaultName::Crash
-        | FaultName::CrashAll
-        | FaultName::CrashPoint
-        | FaultName::Rot
-        | FaultName::Pause
-        | FaultName::Stall
-        | FaultName::Slow
-        | FaultName::Partition
-        | FaultName::OneWay
-        | FaultName::Flapping
-        | FaultName::Storm
-        | FaultName::LongTail
-        | FaultName::ClockJump => Source::Shared,
-        // In `explore::aimed`.
-        FaultName::SlowDisk | FaultName::Clog | FaultName::StalledFsync => Source::Shared,
-        // In `aimed_run`.
-        FaultName::LateDuplicate | FaultName::HotSpot | FaultName::LongOutage => Source::Shared,
-        // In `storage_run`.
-        FaultName::FileCrashPoint => Source::Shared,
-        // In `programs`.
-        FaultName::GracefulStop
-        | FaultName::Upgrade
-        | FaultName::ThreadStall
-        | FaultName::TimerSlack
-        | FaultName::AtSite => Source::Shared,
+        // The engine's `swarm` and `aimed`, `aimed_run`, `storage_run` and the search of programs draw the others.
+        _ => Source::Shared,
     }
 }
 

@@ -2,22 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
     input::{
         fault::{Fault, FaultKind},
         network::Link,
         plan::{AimScope, Aiming},
     },
-    node::{
-        checks::Checks,
-        layout::Layout,
-        membership::Membership,
-        role::Purpose,
-        scenario::{Plan, Scenario},
-    },
     platform::topology::RoleSize,
     util::random::Random,
+};
+
+use crate::node::{
+    checks::Checks,
+    layout::Layout,
+    membership::Membership,
+    role::Purpose,
+    scenario::{Plan, Scenario},
 };
 
 /// The share of the runs in which the test's own clients have faults, and the maximum number of those.

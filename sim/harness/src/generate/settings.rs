@@ -2,13 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::{
-    role_plans::{
-        add_client_faults, add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults,
-    },
-    steering::Steering,
-};
-use crate::{
+use sim_engine::{
     explore::swarm,
     input::{
         clock::ClockSpec,
@@ -18,13 +12,20 @@ use crate::{
         network::{Link, Network},
         scenario::{Operation, version::FileVersion},
     },
-    node::{
-        checks::Checks,
-        role::Purpose,
-        scenario::{Call, Cluster, Plan, Scenario},
-    },
     platform::topology::RoleSize,
     util::random::Random,
+};
+
+use super::{
+    role_plans::{
+        add_client_faults, add_roles, add_warm_up, draw_sizes, fit_to_roles, remove_faults,
+    },
+    steering::Steering,
+};
+use crate::node::{
+    checks::Checks,
+    role::Purpose,
+    scenario::{Call, Cluster, Plan, Scenario},
 };
 
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
@@ -101,7 +102,6 @@ pub(super) fn aimed_seed(seed: u64, round: u32) -> u64 {
 
 impl Settings {
     /// Generates one run of a seed of state machines or services. Round 0 has faults at random times, and later rounds aim them.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
         let plan = if round == 0 {
             self.scenario(seed, checks).into()
@@ -112,7 +112,6 @@ impl Settings {
     }
 
     /// Like [`plan`](Self::plan), for an aimed run of nodes that are known to use files.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn storage_plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
         let mut plan = self.aimed(aimed_seed(seed, round), checks);
         self.add_file_faults(&mut plan);
@@ -121,7 +120,6 @@ impl Settings {
 
     /// Like [`plan`](Self::plan), for an aimed run in which an outage lasts `outage_ms`. There is none if every kind of outage
     /// is off.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn long_plan(
         &self,
         seed: u64,

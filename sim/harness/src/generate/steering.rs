@@ -5,9 +5,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-use strum::VariantArray as _;
-
-use crate::{
+use sim_engine::{
     input::{
         fault_table::FaultName,
         scenario::{
@@ -19,6 +17,7 @@ use crate::{
     record::costs::Costs,
     world::site_state::Occasion,
 };
+use strum::VariantArray as _;
 
 const MAX_WEIGHT: u32 = 1_000;
 const MAX_LENGTH_MS: u64 = 120_000;

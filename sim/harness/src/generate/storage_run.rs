@@ -1,19 +1,20 @@
 //! The aimed runs of nodes that use files: crashes between file operations, kills, and the disk faults that a test asks for.
 
-use super::{
-    faults::{Source, source},
-    settings::Settings,
-};
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
         fault_table::{FaultName, OnLoneNode},
         plan::{Aiming, FileAiming, PlannedFault},
     },
-    node::{role::Purpose, scenario::Plan},
     util::random::Random,
 };
+
+use super::{
+    faults::{Source, source},
+    settings::Settings,
+};
+use crate::node::{role::Purpose, scenario::Plan};
 
 /// The chances that the first crash point of a kind is hit. Some bugs need several crashes, and others progress between two.
 const HIT_PERCENTS: [u32; 4] = [5, 15, 30, 60];

@@ -3,14 +3,13 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::{
-    check::violation::Violation,
-    node::{
-        boxed_spec::{BoxedValue, DynEq, compare_by_content},
-        context::Context,
-        interface::{Io, Node},
-        process::{Outputs, Process, ProcessInput, ProcessView},
-    },
+use sim_engine::check::violation::Violation;
+
+use crate::node::{
+    boxed_spec::{BoxedValue, DynEq, compare_by_content},
+    context::Context,
+    interface::{Io, Node},
+    process::{Outputs, Process, ProcessInput, ProcessView},
 };
 
 /// What a start or a step has done.

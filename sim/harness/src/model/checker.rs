@@ -2,15 +2,7 @@
 
 use std::{env, fmt, path::PathBuf, sync::Arc, time::Instant};
 
-use stateright::{Checker as _, HasDiscoveries, Model as _};
-
-use super::{
-    boxed_process::Start,
-    fair,
-    space::{ALL_ANSWERED, Counterexample, FairSuffix, SAFETY},
-    state::{Budget, ClientRequest, Space},
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     input::{
         fault::FaultKind,
@@ -22,19 +14,29 @@ use crate::{
             version::FileVersion,
         },
     },
+    platform::{
+        site::{Site, draw_configs},
+        topology::Topology,
+    },
+    run::{LIVENESS, RUNAWAY},
+    util::random::Random,
+};
+use stateright::{Checker as _, HasDiscoveries, Model as _};
+
+use super::{
+    boxed_process::Start,
+    fair,
+    space::{ALL_ANSWERED, Counterexample, FairSuffix, SAFETY},
+    state::{Budget, ClientRequest, Space},
+};
+use crate::{
     node::{
         boxed_node::NodeType,
         checks::Checks,
         scenario::{Call, Cluster, Plan, Scenario},
         watchdog::{Activity, Hung, Progress, Watchdog},
     },
-    platform::{
-        site::{Site, draw_configs},
-        topology::Topology,
-    },
-    run::{LIVENESS, RUNAWAY},
     runner,
-    util::random::Random,
     verdict::failure::{self, Failure, Output, SCENARIO_VARIABLE, invalid},
 };
 

@@ -3,20 +3,23 @@
 //! An exploration has a budget of timers, so its last states need not have converged. Each state is therefore continued by one
 //! such schedule, as in MaceMC (Killian et al., "Life, Death, and the Critical Transition", 2007).
 
+use sim_engine::{
+    check::violation::Violation,
+    platform::topology::NodeId,
+    run::{LIVENESS, operator::HasOperator as _},
+};
+
 use super::{
     state::{Answer, Event, NodeSet},
     transition::Transition,
 };
 use crate::{
-    check::violation::Violation,
     node::{
         adapter::Adapter,
         boxed_spec::BoxedRequest,
         checks::{STABLE_PERIOD, micros},
         process::ProcessInput,
     },
-    platform::topology::NodeId,
-    run::{LIVENESS, operator::HasOperator as _},
     verdict::{
         auditor::not_quiet,
         requests::{always_changes, final_reads, final_writes},

@@ -9,6 +9,8 @@ mod transition;
 
 use std::{fmt, hash::Hash, marker::PhantomData, path::PathBuf, time::Duration};
 
+use sim_engine::platform::{site::Config, topology::NodeId};
+
 pub use self::checker::Exploration;
 use self::{boxed_process::BoxedProcess, checker::Checker, state::ClientRequest};
 use crate::{
@@ -18,7 +20,6 @@ use crate::{
         checks::truncate_to_micros,
         interface::{Node, Request},
     },
-    platform::{site::Config, topology::NodeId},
     verdict::failure::Failure,
 };
 

@@ -2,16 +2,16 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use sim_engine::{
+    check::violation::Violation, input::scenario::script::ScriptStep, util::panics::describe_panic,
+    world::INVARIANT,
+};
 use stateright::Property;
 
 use super::{
     fair,
     state::{Budget, Event, NodeSet, Space, State},
     transition::Transition,
-};
-use crate::{
-    check::violation::Violation, input::scenario::script::ScriptStep, util::panics::describe_panic,
-    world::INVARIANT,
 };
 
 /// The property that no state has a violation.
@@ -83,7 +83,7 @@ impl Space {
 
         let vanished = || {
             Violation::new(
-                crate::explore::sweep::DETERMINISM,
+                sim_engine::explore::sweep::DETERMINISM,
                 "a violation vanished when its path was repeated",
             )
         };

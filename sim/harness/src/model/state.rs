@@ -5,15 +5,14 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 
+use sim_engine::platform::{site::Site, topology::NodeId};
+
 use super::boxed_process::{BoxedProcess, Start};
-use crate::{
-    node::{
-        boxed_node::RunningNode,
-        boxed_spec::{BoxedRequest, BoxedValue},
-        checks::Checks,
-        context::Reply,
-    },
-    platform::{site::Site, topology::NodeId},
+use crate::node::{
+    boxed_node::RunningNode,
+    boxed_spec::{BoxedRequest, BoxedValue},
+    checks::Checks,
+    context::Reply,
 };
 
 /// The number of faults and timer firings that may still occur.

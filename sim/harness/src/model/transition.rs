@@ -7,25 +7,27 @@ use std::{
 };
 
 use rustc_hash::FxBuildHasher;
+use sim_engine::{
+    check::{linearizability::Operation, violation::Violation},
+    input::scenario::script::{ScriptStep, Wire},
+    platform::topology::NodeId,
+    run::RUNAWAY,
+    util::text::abridged,
+    world::MISUSE,
+};
 
 use super::{
     boxed_process::Step,
     state::{Answer, ClientRequest, Envelope, Event, Machine, Space, State},
 };
 use crate::{
-    check::{linearizability::Operation, violation::Violation},
-    input::scenario::script::{ScriptStep, Wire},
     node::{
         adapter::Timer,
         boxed_spec::BoxedValue,
         context::{Context, Outgoing},
         process::ProcessInput,
     },
-    platform::topology::NodeId,
-    run::RUNAWAY,
-    util::text::abridged,
     verdict::properties::deadlock,
-    world::MISUSE,
 };
 
 /// The maximum number of consecutive immediate fsyncs of a node.

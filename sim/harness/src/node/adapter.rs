@@ -7,18 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    boxed_node::{BoxedData, BoxedMessage, BoxedNode, NodeType, RunningNode},
-    boxed_spec::BoxedValue,
-    context::{Context, Effects, GuestEffects, Outgoing, Reply, RequestId},
-    link::ProcessLink,
-    membership::AdminStep,
-    process::{Outputs, ProcessInput, ProcessView},
-    role::Purpose,
-    scenario::{Call, Cluster},
-    shared::Shared,
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     explore::shrink::Shrinkable,
     input::{clock::START_US, scenario::Setup as _},
@@ -38,6 +27,18 @@ use crate::{
         panics::panic_text,
     },
     world::host::Hosts,
+};
+
+use super::{
+    boxed_node::{BoxedData, BoxedMessage, BoxedNode, NodeType, RunningNode},
+    boxed_spec::BoxedValue,
+    context::{Context, Effects, GuestEffects, Outgoing, Reply, RequestId},
+    link::ProcessLink,
+    membership::AdminStep,
+    process::{Outputs, ProcessInput, ProcessView},
+    role::Purpose,
+    scenario::{Call, Cluster},
+    shared::Shared,
 };
 
 /// The one [`System`] for all node types.
@@ -156,7 +157,6 @@ impl Host {
         }
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn step(&mut self, input: ProcessInput<BoxedMessage>, world: &Io<Adapter>) {
         if self.process().is_none() {
             return;
@@ -169,7 +169,6 @@ impl Host {
     }
 
     /// Handles a message of another type than the node's own.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn receive_foreign(&mut self, from: NodeId, message: BoxedMessage, world: &Io<Adapter>) {
         if let Some(exported) = message.export().filter(|_| self.node_type.is_async) {
             self.step(ProcessInput::Signal(Signal::Import(from, exported)), world);
@@ -181,7 +180,8 @@ impl Host {
                 message.type_name(),
                 self.node_type.name
             );
-            self.report.get_mut().violation = Some(Violation::new(crate::world::MISUSE, message));
+            self.report.get_mut().violation =
+                Some(Violation::new(sim_engine::world::MISUSE, message));
         } else {
             self.link.receive(from, message);
             self.step(ProcessInput::Signal(Signal::Wake), world);
@@ -189,7 +189,6 @@ impl Host {
     }
 
     /// Passes on what a step has done through its link.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn flush_link(&mut self, world: &Io<Adapter>) {
         for name in self.link.fired.take() {
             world.note(name);
@@ -201,7 +200,6 @@ impl Host {
     }
 
     /// Passes the effects of a step to the simulated world.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn flush(&mut self, result: Result<(), Violation>, world: &Io<Adapter>) {
         self.node.move_outputs(&mut self.outputs);
         let Outputs { outgoing, records } = &mut self.outputs;
@@ -280,7 +278,6 @@ impl System for Adapter {
     type Wish = AdminStep;
     type Change = ();
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn start(
         setup: &Cluster,
         id: u32,
@@ -344,7 +341,7 @@ impl System for Adapter {
                 host.report.get_mut().escapes = ambient::end_step();
                 let message = format!("n{id} panicked at its start: {}", panic_text(&*panic));
                 host.report.get_mut().violation =
-                    Some(Violation::new(crate::world::INVARIANT, message));
+                    Some(Violation::new(sim_engine::world::INVARIANT, message));
             }
         }
         host
@@ -354,7 +351,6 @@ impl System for Adapter {
         setup.checks.roles.iter().all(|role| role.node_type.logs_records)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn step(host: &mut Host, input: Input<Self>, world: &Io<Self>) {
         let input = match input {
             Input::Message(from, Hashed(message)) if !message.is(host.node_type.message_type) => {
@@ -380,7 +376,6 @@ impl System for Adapter {
         host.step(input, world);
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn disconnected(host: &mut Host, peer: u32, world: &Io<Self>) {
         host.step(ProcessInput::Disconnected(peer), world);
     }

@@ -9,18 +9,19 @@ use std::{
     sync::Arc,
 };
 
+use sim_engine::{
+    check::violation::Violation,
+    interface::segment::SegmentSummary,
+    platform::{site::Site, tcp::packet::Portable, topology::NodeId},
+    util::text::abridged,
+};
+
 use super::{
     boxed_spec::{BoxedRequest, SpecType},
     context::Context,
     interface::{Io, Node, Request},
     process::{Outputs, Process, ProcessInput, ProcessView},
     watchdog::run_callback,
-};
-use crate::{
-    check::violation::Violation,
-    interface::segment::SegmentSummary,
-    platform::{site::Site, tcp::packet::Portable, topology::NodeId},
-    util::text::abridged,
 };
 
 /// `Clone` for a trait object.

@@ -12,8 +12,7 @@ use std::{
 };
 
 use serde::{Serialize, Serializer};
-
-use crate::{
+use sim_engine::{
     check::{linearizability::StateMachine, spec::Spec},
     record::history::RecordedOperation,
     util::random::Random,

@@ -2,17 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
-    boxed_spec::{BoxedState, SpecType},
-    context::Context,
-    role::{Purpose, RoleOptions},
-    run_settings::RunSettings,
-    task::{RequestWording, Task, Vocabulary},
-    watchdog::{Progress, run_callback},
-};
-pub(crate) use crate::run::CONFIGURATION;
-use crate::{
+pub(crate) use sim_engine::run::CONFIGURATION;
+use sim_engine::{
     check::{
         known_failure::KnownFailure,
         linearizability::{self, DEFAULT_BUDGET, Operation, Verdict, search::Limits},
@@ -31,6 +22,16 @@ use crate::{
     util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
+};
+
+use super::{
+    boxed_node::{Durability, Goal, NodeType, Predicate, RunningNode},
+    boxed_spec::{BoxedState, SpecType},
+    context::Context,
+    role::{Purpose, RoleOptions},
+    run_settings::RunSettings,
+    task::{RequestWording, Task, Vocabulary},
+    watchdog::{Progress, run_callback},
 };
 
 /// The name of the goal that compares the replicas.
@@ -407,7 +408,6 @@ impl Checks {
     }
 
     /// Checks a history. `numbers` holds each entry's operation number, by which the violation refers to it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn check_history(
         &self,
         history: &[Operation<'_, BoxedState>],

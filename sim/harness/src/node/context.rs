@@ -12,9 +12,7 @@ use std::{
 };
 
 use rustc_hash::FxHashMap;
-
-use super::{boxed_spec::BoxedValue, watchdog::Progress};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     disk::volume::Volume,
     events::annotation::Annotation,
@@ -39,6 +37,8 @@ use crate::{
     },
     world::MISUSE,
 };
+
+use super::{boxed_spec::BoxedValue, watchdog::Progress};
 
 /// The id of a client request, unique within a run.
 pub type RequestId = u64;

@@ -4,12 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use crate::{
+use sim_engine::{
     record::tally::{Tally, Topic},
     util::random::derive_seed,
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The prefix under which a tally counts the calls of a point as checks, and its firings as events.
 pub(crate) const FAULT_POINT: &str = "fault point ";

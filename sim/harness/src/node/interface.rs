@@ -9,12 +9,7 @@ use std::{
 };
 
 use derive_where::derive_where;
-
-use super::{
-    boxed_spec::BoxedValue,
-    context::{Context, Outgoing, RequestId},
-};
-use crate::{
+use sim_engine::{
     check::spec::Spec,
     interface::segment::SegmentSummary,
     platform::{
@@ -22,6 +17,11 @@ use crate::{
         topology::NodeId,
     },
     util::random::Random,
+};
+
+use super::{
+    boxed_spec::BoxedValue,
+    context::{Context, Outgoing, RequestId},
 };
 
 /// The requests that the node `N` serves.

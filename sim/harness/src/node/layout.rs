@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 
-use super::role::{Purpose, RoleOptions};
-use crate::{
+use sim_engine::{
     input::{
         fault::FaultKind,
         fault_table::{FaultName, RoleRule},
     },
     platform::topology::{NodeId, Topology},
 };
+
+use super::role::{Purpose, RoleOptions};
 
 /// The roles of one run.
 pub(crate) struct Layout<'a> {

@@ -16,6 +16,15 @@ use std::{
     time::Duration,
 };
 
+use sim_engine::{
+    disk::volume::Volume,
+    input::fault::FaultKind,
+    platform::{
+        fs::path::set_volume_of_step, limits::MAX_EFFECTS, site::ConfigValue, topology::NodeId,
+    },
+    record::{cpu_time::Phase, history::Outcome},
+};
+
 use super::{
     boxed_node::BoxedMessage,
     boxed_spec::{BoxedRequest, BoxedValue},
@@ -23,14 +32,6 @@ use super::{
     fault_points::FaultPoints,
     task::{Instruction, TaskId},
     view::Nodes,
-};
-use crate::{
-    disk::volume::Volume,
-    input::fault::FaultKind,
-    platform::{
-        fs::path::set_volume_of_step, limits::MAX_EFFECTS, site::ConfigValue, topology::NodeId,
-    },
-    record::{cpu_time::Phase, history::Outcome},
 };
 
 /// The number of unread messages that a client or a script holds. Later ones are dropped.

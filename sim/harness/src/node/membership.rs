@@ -3,14 +3,14 @@
 use std::{collections::BTreeSet, fmt};
 
 use serde::{Deserialize, Serialize};
-
-use super::role::RoleOptions;
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
     input::scenario::{AdminOperation, ScheduledAdminOperation},
     platform::topology::{NodeId, Topology},
     util::random::Random,
 };
+
+use super::role::RoleOptions;
 
 /// The maximum number of steps that a seed generates.
 const MAX_STEPS: u32 = 5;

@@ -47,12 +47,14 @@ mod validation;
 pub(crate) mod view;
 pub(crate) mod watchdog;
 
+#[doc(inline)]
+pub use sim_engine::platform::fs;
+#[doc(inline)]
+pub use sim_engine::platform::topology::NodeId;
+
 pub use self::{
     context::{NoMessage, RequestId},
     interface::{Input, Io, Node, Request, Response},
     view::Nodes,
 };
-#[doc(inline)]
-pub use crate::platform::{fs, topology::NodeId};
-
 pub use crate::verdict::failure::Failure;

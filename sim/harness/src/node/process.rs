@@ -10,13 +10,7 @@ use std::{
 };
 
 use derive_where::derive_where;
-
-use super::{
-    boxed_spec::BoxedRequest,
-    context::{Ledger, Outgoing, RequestId, TooManyEffects},
-    interface::{Input, Io, Node, Request},
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     platform::{
         kernel::{Clocks, Signal, Usage},
@@ -25,6 +19,12 @@ use crate::{
     },
     util::text::abridged,
     world::MISUSE,
+};
+
+use super::{
+    boxed_spec::BoxedRequest,
+    context::{Ledger, Outgoing, RequestId, TooManyEffects},
+    interface::{Input, Io, Node, Request},
 };
 
 /// The maximum number of messages that a node may send to itself in reaction to one input.

@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
-use super::{boxed_node::NodeType, task::Duties};
-use crate::{
+use sim_engine::{
     input::scenario::validation::{Validation, invalid, within},
     platform::{
         site::{Config, ConfigValue},
         topology::{DEFAULT_ROLE, RoleSize, Topology},
     },
 };
+
+use super::{boxed_node::NodeType, task::Duties};
 
 /// The maximum number of hosts in a run, with spares, clients and scripts.
 pub(crate) const MAX_HOSTS: u32 = 100;

@@ -1,6 +1,6 @@
 //! The settings that depend on the kinds of node in a cluster. The layers below `sim` read them, and never ask for the kinds.
 
-use crate::{
+use sim_engine::{
     input::scenario::StoryStyle,
     platform::limits::{MAX_PROGRAM_TRAFFIC, MAX_TRAFFIC},
 };

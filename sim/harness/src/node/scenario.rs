@@ -4,16 +4,7 @@ use std::{cell::RefCell, fmt, ops::Range};
 
 use derive_where::derive_where;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
-
-use super::{
-    boxed_spec::BoxedRequest,
-    checks::Checks,
-    layout::Layout,
-    membership::AdminStep,
-    revision::{ImpliedSettings, Revision},
-    role::{MAX_HOSTS, topology_of},
-};
-use crate::{
+use sim_engine::{
     input::{
         clock::ClockSpec,
         date::{self, DAY_US, Date},
@@ -32,6 +23,15 @@ use crate::{
         wait_loops::{self, MAX_WAIT_LOOPS, WaitLoops},
     },
     util::text::count,
+};
+
+use super::{
+    boxed_spec::BoxedRequest,
+    checks::Checks,
+    layout::Layout,
+    membership::AdminStep,
+    revision::{ImpliedSettings, Revision},
+    role::{MAX_HOSTS, topology_of},
 };
 
 /// The maximum size of the final burst. A server of a test gets no more connections.
@@ -56,7 +56,6 @@ thread_local! {
 }
 
 /// Parses a scenario file of any revision as one of the current, and gives it the test's checks.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn parse(text: &str, checks: &Checks) -> Result<Plan, ScenarioError> {
     let extensions = ron::Deserializer::from_str(text).map(|header| header.extensions());
     let options = ron::Options::default().with_default_extension(extensions.unwrap_or_default());

@@ -7,14 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    context::Context,
-    fault_points::FaultPoints,
-    link::RunLink,
-    membership::Membership,
-    scenario::{Cluster, Scenario},
-};
-use crate::{
+use sim_engine::{
     platform::{
         kernel::TimerLengths,
         site::{Site, draw_configs},
@@ -22,6 +15,14 @@ use crate::{
     },
     record::cpu_time::Phase,
     util::random::{Random, derive_seed},
+};
+
+use super::{
+    context::Context,
+    fault_points::FaultPoints,
+    link::RunLink,
+    membership::Membership,
+    scenario::{Cluster, Scenario},
 };
 
 /// The state of a run that outlives its processes.

@@ -4,8 +4,9 @@
 
 use std::{any::Any, sync::Arc, time::Duration};
 
+use sim_engine::{check::linearizability::Wording, record::history::RecordedOperation};
+
 use super::boxed_spec::{BoxedRequest, BoxedState, BoxedValue};
-use crate::{check::linearizability::Wording, record::history::RecordedOperation};
 
 /// The number of one execution of a task, which is unique within a run.
 pub type TaskId = u64;

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use sim_engine::{
+    input::scenario::validation::within,
+    util::{ambient, text::count},
+};
+
 use super::{
     boxed_spec::SpecType,
     checks::{Checks, micros},
     role::{Purpose, RoleOptions},
-};
-use crate::{
-    input::scenario::validation::within,
-    util::{ambient, text::count},
 };
 
 const NO_HOOKS: &str = "the hooks have no effect in this program. They need Linux on x86-64 with the GNU C library, and a test \

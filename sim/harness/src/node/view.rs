@@ -2,8 +2,9 @@
 
 use std::any::{Any, type_name};
 
+use sim_engine::platform::topology::NodeId;
+
 use super::boxed_node::RunningNode;
-use crate::platform::topology::NodeId;
 
 /// The running nodes of a cluster, as a condition that spans several [roles](crate::Role) sees them.
 ///

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     run::RUNAWAY,
     util::{

@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use crate::{
+use sim_engine::{
     platform::prefix_cache::PrefixCache,
     util::{interrupt, text::print_stderr},
 };

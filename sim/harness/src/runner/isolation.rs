@@ -4,7 +4,7 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::log::{StoryEvent, detail_this_thread, is_detailed},
     explore::sweep::thread_cpu,
@@ -13,10 +13,6 @@ use crate::{
         network::{Fate, Sent},
     },
     interface::system::RecordedOperationOf,
-    node::{
-        adapter::Adapter,
-        boxed_node::{BoxedMessage, Transcript},
-    },
     platform::limits::Hashed,
     record::tally::Tally,
     run::Verdict,
@@ -24,6 +20,11 @@ use crate::{
         ambient,
         panics::{is_quiet, quiet_this_thread},
     },
+};
+
+use crate::node::{
+    adapter::Adapter,
+    boxed_node::{BoxedMessage, Transcript},
 };
 
 /// An event of a story that can leave its thread, which a node's own messages cannot.
@@ -125,7 +126,6 @@ impl PortableVerdict {
 }
 
 /// Calls `run` on a new thread, whose hooks follow `seed`.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(super) fn run_isolated(
     seed: u64,
     run: &(dyn Fn() -> Verdict<Adapter> + Sync),

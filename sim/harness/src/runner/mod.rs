@@ -13,24 +13,14 @@ use std::{
     },
 };
 
-use self::{caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
         determinism::{explain_for_programs, recheck},
         sweep::{caught, is_nondeterministic, thread_cpu},
     },
-    generate::role_plans::fit_to_roles,
     input::scenario::Setup as _,
-    node::{
-        adapter::Adapter,
-        checks::{CONFIGURATION, Checks},
-        fault_points::firings,
-        role::Purpose,
-        scenario::Plan,
-        watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
-    },
     platform::{
         exports::Collected,
         limits::{LARGEST_MESSAGE, MAX_EFFECTS, TRAFFIC},
@@ -43,6 +33,19 @@ use crate::{
     },
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{interrupt, names::with_node_names, panics::quiet_this_thread},
+};
+
+use self::{caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated};
+use crate::{
+    generate::role_plans::fit_to_roles,
+    node::{
+        adapter::Adapter,
+        checks::{CONFIGURATION, Checks},
+        fault_points::firings,
+        role::Purpose,
+        scenario::Plan,
+        watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
+    },
     verdict::{
         escapes::{NOT_CHECKED, count_final_gap},
         explanations,
@@ -129,7 +132,6 @@ impl Runner {
     }
 
     /// Repeats a run up to the step that does not return, and reports it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn report_hung(checks: &Checks, output: &Output, hung: Hung<Origin>) -> Box<Failure> {
         let Hung { input: origin, step, .. } = hung;
         let seed = origin.seed;
@@ -170,7 +172,6 @@ impl Runner {
     }
 
     /// Runs a plan, which may be that of a `seed`.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run(&self, plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
         if !plan.cluster.checks.has_hooks {
             return self.run_here(plan, seed, keep_text);
@@ -197,7 +198,6 @@ impl Runner {
         verdict
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_here(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
         if !plan.cluster.checks.run_settings().may_diverge {
             return self.attempt(plan, seed, keep_text);
@@ -215,7 +215,6 @@ impl Runner {
         })
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn attempt(&self, mut plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
         let cancelled = || Verdict { violation: Some(cancellation()), ..Verdict::default() };
         if self.is_cancelled() {
@@ -294,7 +293,6 @@ impl Runner {
 
     /// Runs a plan of programs with the prefix cache, unless that is off or fails. The verdict may guide a search, but only a
     /// cold start can confirm it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run_cached(
         &self,
         plan: &Plan,
@@ -326,7 +324,6 @@ impl Runner {
     }
 
     /// Returns a plan that lists the faults that `plan` aims, and the fault points that fire in it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn pinned(&self, plan: &Plan) -> Plan {
         let mut listed = pinned(plan, || self.run(plan.clone(), None, true));
         if std::mem::take(&mut listed.cluster.draws_fault_points) {
@@ -338,7 +335,6 @@ impl Runner {
     }
 
     /// Runs a plan for its story, and fails if a second run differs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
         // The host makes runs differ only rarely, so the log of the first must be comparable.
         let may_diverge = plan.cluster.checks.run_settings().may_diverge;
@@ -368,7 +364,6 @@ impl Runner {
     }
 
     /// Runs the plan of the file `path`, and returns its story. If it fails, also writes its report.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn replay(
         &self,
         plan: &Plan,
@@ -380,7 +375,6 @@ impl Runner {
 }
 
 /// Like [`Runner::replay`], with a watchdog of its own.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String, Box<Failure>> {
     let checks = plan.cluster.checks.clone();
     let path = path.to_owned();
@@ -394,7 +388,6 @@ pub(crate) fn cancellation() -> Violation {
 }
 
 /// Runs a plan, and fails it if its traffic or its pending events exceed their limits. `omitted` has its futile entries.
-#[cfg_attr(feature = "lazy-engine", inline)]
 fn run_limited(
     plan: &Plan,
     keep_text: bool,

@@ -7,8 +7,7 @@ use std::{
 };
 
 use clap::{ArgGroup, Args, Parser, Subcommand};
-
-use crate::{
+use sim_engine::{
     explore::shard::Shard,
     input::date::Date,
     util::duration::{parse_duration, parse_seconds_or_duration},

@@ -2,15 +2,16 @@
 
 use std::{fmt::Debug, marker::PhantomData, ops::RangeInclusive, path::PathBuf, time::Duration};
 
-use super::{Sim, simulation::Simulation};
-use crate::{
+use sim_engine::{
     input::{date::Date, fault::FaultName},
-    node::{
-        boxed_node::{NodeType, agreement, durability, predicate},
-        checks::{micros, truncate_to_micros},
-        interface::{Node, Request},
-    },
     util::ambient::Hooks,
+};
+
+use super::{Sim, simulation::Simulation};
+use crate::node::{
+    boxed_node::{NodeType, agreement, durability, predicate},
+    checks::{micros, truncate_to_micros},
+    interface::{Node, Request},
 };
 
 /// The options.

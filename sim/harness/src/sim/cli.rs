@@ -3,6 +3,21 @@
 use std::{fs, path::Path, process::ExitCode, time::Instant};
 
 use serde_json::json;
+use sim_engine::{
+    explore::{
+        report,
+        shard::run::ShardRun,
+        sweep::{Sweep, SweepResult, SweepState},
+    },
+    platform::prefix_cache::CacheScope,
+    record::live_status::LiveStatus,
+    util::{
+        conclusion::Conclusion,
+        interrupt::{self, Signal},
+        status_line::StatusLine,
+        text,
+    },
+};
 
 use super::{
     arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
@@ -16,21 +31,8 @@ use super::{
     summary::Summary,
 };
 use crate::{
-    explore::{
-        report,
-        shard::run::ShardRun,
-        sweep::{Sweep, SweepResult, SweepState},
-    },
     node::scenario::Plan,
-    platform::prefix_cache::CacheScope,
-    record::live_status::LiveStatus,
     runner::Runner,
-    util::{
-        conclusion::Conclusion,
-        interrupt::{self, Signal},
-        status_line::StatusLine,
-        text,
-    },
     verdict::{
         failure::{self, Failure, invalid},
         role_faults,
@@ -39,7 +41,6 @@ use crate::{
 
 impl Simulation {
     /// Runs a command, and prints its result.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn main(mut self, mut invocation: Invocation) -> ExitCode {
         self.output.is_command_line = true;
         self.output.prints_progress = !invocation.json;
@@ -86,7 +87,6 @@ impl Simulation {
         }
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn prepare_and_execute(&self, invocation: Invocation) -> Result<Outcome, Box<Failure>> {
         self.validate()?;
         invocation.replay().map_or(Ok(()), |args| self.validate_replay(args, invocation.json))?;
@@ -126,7 +126,6 @@ impl Simulation {
         prepared.guard(move |sim, runner| sim.execute(runner, &invocation))
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn execute(&self, runner: &Runner, invocation: &Invocation) -> Result<Outcome, Box<Failure>> {
         match &invocation.command {
             Command::Sweep(args) => match self.open_shard(args)? {
@@ -152,7 +151,6 @@ impl Simulation {
         }
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn shrink_command(
         &self,
         runner: &Runner,
@@ -192,7 +190,6 @@ impl Simulation {
         }
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn sweep_command(
         &self,
         runner: &Runner,
@@ -217,7 +214,6 @@ impl Simulation {
         Ok(with_seeds_run(pass, summary.swept.seeds, args.seeds.unwrap_or(0)))
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep_with_progress(
         &self,
         runner: &Runner,
@@ -265,7 +261,6 @@ impl Simulation {
     }
 
     /// Writes the page of an interrupted command, if it gets one.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn report_interruption(
         &self,
         runner: &Runner,
@@ -276,7 +271,6 @@ impl Simulation {
     }
 
     /// Shrinks the failures of a sweep or else checks its coverage, and writes its page.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn conclude(
         &self,
         runner: &Runner,
@@ -319,7 +313,6 @@ impl Simulation {
     }
 
     /// Replays the regressions. If one fails, the page of the sweep has only that.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn regressions_with_page(
         &self,
         runner: &Runner,
@@ -334,7 +327,6 @@ impl Simulation {
         })
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn load(&self, runner: &Runner, source: &Source) -> Result<Plan, Box<Failure>> {
         match &source.scenario {
             Some(path) => failure::read(path, &self.checks),

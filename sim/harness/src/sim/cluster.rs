@@ -2,16 +2,13 @@
 
 use std::{any::Any, fmt::Debug, sync::Arc, time::Duration};
 
+use sim_engine::{platform::site::Config, util::random::Random, workload::Workload};
+
 use super::{
     Sim,
     role::{Role, Roles},
 };
-use crate::{
-    node::{boxed_spec::SpecType, checks::micros, interface::Node, view::Nodes},
-    platform::site::Config,
-    util::random::Random,
-    workload::Workload,
-};
+use crate::node::{boxed_spec::SpecType, checks::micros, interface::Node, view::Nodes};
 
 impl Sim<Roles> {
     /// Creates a simulation of a system with several kinds of server. It has the default options and no nodes: add them

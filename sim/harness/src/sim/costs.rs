@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-
-use crate::{
+use sim_engine::{
     record::cpu_time::{CpuUsage, Phase},
     util::text::one_line,
 };

@@ -1,16 +1,19 @@
 //! The proof that a sweep of programs has tested something: each operation, task and assertion has had its turn.
 
-use super::simulation::Simulation;
-use crate::{
+use sim_engine::{
     explore::sweep::SweepResult,
-    node::task::{Task, TaskKind},
     record::tally::{Tally, Topic},
     util::text::count,
+    workload::{LINEARIZABILITY, UNDECIDED},
+};
+
+use super::simulation::Simulation;
+use crate::{
+    node::task::{Task, TaskKind},
     verdict::{
         failure::{Failure, invalid},
         outcomes,
     },
-    workload::{LINEARIZABILITY, UNDECIDED},
 };
 
 /// The maximum number of assertions that a failure names.

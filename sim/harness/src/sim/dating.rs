@@ -4,17 +4,18 @@
 
 use std::path::{Path, PathBuf};
 
+use sim_engine::{
+    explore::shard,
+    input::{date::Date, scenario::location},
+    util::text::print_stderr,
+};
+
 use super::{
     arguments::{Command, Invocation, SweepArgs},
     outcome::replace_flags,
     simulation::Simulation,
 };
-use crate::{
-    explore::shard,
-    input::{date::Date, scenario::location},
-    util::text::print_stderr,
-    verdict::failure::{self, Failure, invalid},
-};
+use crate::verdict::failure::{self, Failure, invalid};
 
 /// Returns the date of a scenario file, which may be that of another cluster. The command that parses it reports any mistake.
 fn date_of_scenario(path: &Path) -> Option<Date> {

@@ -2,9 +2,7 @@
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
-use super::{arguments::ReplayArgs, simulation::Simulation};
-use crate::{
-    node::{adapter::Adapter, scenario::Plan},
+use sim_engine::{
     platform::{
         debugger::{DebugSession, Debugger},
         exports::Exports,
@@ -13,6 +11,11 @@ use crate::{
     run::Verdict,
     story::{self, timeline::Moment},
     util::{interrupt, names::with_node_names},
+};
+
+use super::{arguments::ReplayArgs, simulation::Simulation};
+use crate::{
+    node::{adapter::Adapter, scenario::Plan},
     verdict::failure::{self, Failure, invalid},
 };
 
@@ -26,7 +29,6 @@ pub(super) struct PendingSession {
 
 impl PendingSession {
     /// Describes the session for a replay with this verdict.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn new(
         args: &ReplayArgs,
         plan: &Plan,
@@ -71,7 +73,6 @@ impl Simulation {
     }
 
     /// Records a run, and debugs it. The watchdog covers only the recording.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn debug(&self, pending: PendingSession) -> Result<(), Box<Failure>> {
         let PendingSession { mut plan, nodes, mut session } = pending;
         let names = plan.cluster.layout().topology.names();
@@ -105,7 +106,6 @@ impl Simulation {
 }
 
 /// Returns the node of the last operation that shows the violation, or else the first that its description names.
-#[cfg_attr(feature = "lazy-engine", inline)]
 fn suspect(verdict: &Verdict<Adapter>, names: &[String]) -> Option<NodeId> {
     let violation = verdict.violation.as_ref()?;
     if let Some(last) = violation.operations.iter().max() {

@@ -1,9 +1,8 @@
 //! The table of a stack's services and their faults, as text.
 
-use crate::{
-    record::tally::Tally,
-    verdict::role_faults::{self, Row},
-};
+use sim_engine::record::tally::Tally;
+
+use crate::verdict::role_faults::{self, Row};
 
 /// The maximum number of rows below the heads. With more, a pass would not fit on a screen.
 const MAX_ROWS: usize = 6;

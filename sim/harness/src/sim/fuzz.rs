@@ -2,24 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use super::simulation::Simulation;
-use crate::{
+use sim_engine::{
     explore::{
         fuzz::{self, Generator, MAX_EDITS},
         sweep::is_nondeterministic,
     },
     input::{fault::FaultKind, network::Fate},
+    util::{panics::quiet_this_thread, random::Random},
+};
+
+use super::simulation::Simulation;
+use crate::{
     node::{
         membership::AdminStep,
         scenario::{Call, Cluster, Plan},
     },
-    util::{panics::quiet_this_thread, random::Random},
     verdict::failure::Failure,
 };
 
 impl Simulation {
     /// Decodes any bytes into one run, and checks it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run_input(&self, input: &[u8]) -> Result<(), Box<Failure>> {
         self.validate()?;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use sim_engine::{record::tally::Tally, util::text};
+
 use crate::{
     node::role::RoleOptions,
-    record::tally::Tally,
-    util::text,
     verdict::escapes::{self, NOT_CHECKED},
 };
 

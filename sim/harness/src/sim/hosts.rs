@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
+use sim_engine::{platform::topology::NodeId, workload::Workload};
+
 use super::{Sim, role::Role};
-use crate::{
-    node::{
-        boxed_spec::SpecType,
-        checks::truncate_to_micros,
-        interface::Node,
-        service::{
-            Client, Control, HostResult,
-            client::client_role,
-            control::{admin_handler, admin_role, script_role},
-            host::server_role,
-        },
+use crate::node::{
+    boxed_spec::SpecType,
+    checks::truncate_to_micros,
+    interface::Node,
+    service::{
+        Client, Control, HostResult,
+        client::client_role,
+        control::{admin_handler, admin_role, script_role},
+        host::server_role,
     },
-    platform::topology::NodeId,
-    workload::Workload,
 };
 
 /// Hosts, clients and scripts, with the cargo feature `async`.

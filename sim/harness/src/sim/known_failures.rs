@@ -3,11 +3,12 @@
 //! They are no errors, because a client, an assertion or a workload may report a failure under any name. So before a sweep only
 //! a near miss gets a warning. After it, so does any name that the sweep has not met.
 
-use super::simulation::Simulation;
-use crate::{
-    check::known_failure::KnownFailure, explore::sweep::SweepResult, node::checks::own_property,
-    util::text::print_stderr, verdict::outcomes,
+use sim_engine::{
+    check::known_failure::KnownFailure, explore::sweep::SweepResult, util::text::print_stderr,
 };
+
+use super::simulation::Simulation;
+use crate::{node::checks::own_property, verdict::outcomes};
 
 /// The properties that a run can violate without a check of the test's own.
 const PROPERTIES: &str = "conflicting reply, convergence, determinism, durability, escape, exit, forbidden log, invariant, \

@@ -194,7 +194,10 @@ impl<N: Node> Sim<N> {
 
     /// Sets the encoder of `replay --pcap`.
     #[doc(hidden)]
-    pub fn capture_format(mut self, format: crate::platform::tcp::capture::CaptureFormat) -> Self {
+    pub fn capture_format(
+        mut self,
+        format: sim_engine::platform::tcp::capture::CaptureFormat,
+    ) -> Self {
         self.inner.capture_format = Some(format);
         self
     }
@@ -204,9 +207,9 @@ impl<N: Node> Sim<N> {
     pub fn debugger(
         mut self,
         check: fn(Option<u16>) -> Result<(), String>,
-        run: fn(crate::platform::debugger::DebugSession) -> Result<(), String>,
+        run: fn(sim_engine::platform::debugger::DebugSession) -> Result<(), String>,
     ) -> Self {
-        self.inner.debugger = Some(crate::platform::debugger::Debugger { check, run });
+        self.inner.debugger = Some(sim_engine::platform::debugger::Debugger { check, run });
         self
     }
 

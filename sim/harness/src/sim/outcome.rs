@@ -3,9 +3,7 @@
 use std::{ffi::OsString, iter::once, path::PathBuf, process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
-
-use super::{debugging::PendingSession, simulation::Simulation, summary::Summary};
-use crate::{
+use sim_engine::{
     explore::report,
     util::{
         conclusion::Conclusion,
@@ -13,8 +11,10 @@ use crate::{
         junit,
         text::{self, count, shell_word},
     },
-    verdict::failure::Failure,
 };
+
+use super::{debugging::PendingSession, simulation::Simulation, summary::Summary};
+use crate::verdict::failure::Failure;
 
 /// The output of a command: text for people, and JSON for programs.
 pub(super) struct Printed {

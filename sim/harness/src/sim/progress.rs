@@ -6,8 +6,7 @@ use std::{
 };
 
 use indicatif::ProgressBar;
-
-use crate::{
+use sim_engine::{
     record::live_status::LiveStatus,
     util::{status_line::style, text::print_stderr},
 };

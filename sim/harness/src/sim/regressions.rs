@@ -10,15 +10,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{progress::Progress, simulation::Simulation};
-use crate::{
+use sim_engine::{
     explore::sweep::SweepResult,
     input::{fault::FaultKind, fault_table::FaultName},
-    node::checks::CONFIGURATION,
     record::tally::Topic,
-    runner::cancellation,
     story::omissions::{self, Omitted},
     util::{interrupt, text},
+};
+
+use super::{progress::Progress, simulation::Simulation};
+use crate::{
+    node::checks::CONFIGURATION,
+    runner::cancellation,
     verdict::{
         drift,
         failure::{self, Failure, invalid},
@@ -108,7 +111,6 @@ impl Regressions {
 }
 
 impl Simulation {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay_regressions(&self) -> Result<Regressions, Box<Failure>> {
         let directory = self.output.regressions();
         let entries = match fs::read_dir(&directory) {
@@ -152,7 +154,6 @@ impl Simulation {
     }
 
     /// Replays a regression, and retries it unless that is known to be the saved run.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn replay_regression(
         &self,
         path: &Path,

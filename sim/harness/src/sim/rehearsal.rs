@@ -1,30 +1,33 @@
 //! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
 
-use super::{
-    arguments::Invocation, costs, coverage::check_successes, gaps, progress::Progress,
-    simulation::Simulation, summary::Summary,
-};
-use crate::{
+use sim_engine::{
     explore::sweep::Sweep,
-    generate::steering::Steering,
-    node::{
-        checks::{CONFIGURATION, micros},
-        role::Purpose,
-    },
     record::{
         cpu_time::CpuUsage,
         host_reads::HostReads,
         live_status::LiveStatus,
         tally::{Tally, Topic},
     },
-    runner::{
-        Runner,
-        director::{START_UP_US, probe::MAX_WAKE},
-    },
     util::{
         panics::quiet_this_thread,
         status_line::StatusLine,
         text::{length, one_line},
+    },
+};
+
+use super::{
+    arguments::Invocation, costs, coverage::check_successes, gaps, progress::Progress,
+    simulation::Simulation, summary::Summary,
+};
+use crate::{
+    generate::steering::Steering,
+    node::{
+        checks::{CONFIGURATION, micros},
+        role::Purpose,
+    },
+    runner::{
+        Runner,
+        director::{START_UP_US, probe::MAX_WAKE},
     },
     verdict::{
         failure::{Failure, invalid},
@@ -44,7 +47,6 @@ impl Simulation {
     }
 
     /// Measures the costs, the sites and the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn probe(&self, runner: &Runner, reads: &HostReads) -> Result<Tally, Box<Failure>> {
         quiet_this_thread();
 
@@ -60,7 +62,6 @@ impl Simulation {
     }
 
     /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn rehearse(&self, runner: &Runner, reads: &HostReads) -> Result<u64, Box<Failure>> {
         quiet_this_thread();
         self.begin_stage("rehearsal");
@@ -73,8 +74,10 @@ impl Simulation {
             if violation.property == CONFIGURATION {
                 return Err(invalid(&violation.what));
             }
-            let notes =
-                crate::story::last_notes(&verdict, &self.settings.rehearsal(&self.checks).cluster);
+            let notes = sim_engine::story::last_notes(
+                &verdict,
+                &self.settings.rehearsal(&self.checks).cluster,
+            );
             return Err(invalid(format!(
                 "the cluster fails without any fault: {violation}{notes}"
             )));
@@ -89,7 +92,6 @@ impl Simulation {
     }
 
     /// Runs only the rehearsal of a command.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn rehearse_alone(self, invocation: &Invocation) -> Result<(), Box<Failure>> {
         self.validate()?;
         let mut sim = self.dated_for(invocation)?;
@@ -100,7 +102,6 @@ impl Simulation {
     }
 
     /// Runs one seed twice without faults, and fails unless the system serves and repeats.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn examine(&self, runner: &Runner) -> Result<Summary, Box<Failure>> {
         let mut calm = self.clone();
         calm.settings.is_fault_free = true;

@@ -7,27 +7,14 @@ use std::{
 };
 
 use serde_json::json;
-
-use super::{
-    arguments::ReplayArgs,
-    debugging::PendingSession,
-    outcome::{Outcome, Printed},
-    simulation::Simulation,
-};
-use crate::{
+use sim_engine::{
     events::log::StoryEvent,
     input::scenario::Setup as _,
-    node::{
-        adapter::Adapter,
-        checks::{CONFIGURATION, micros},
-        scenario::Plan,
-    },
     platform::{
         exports::{Collected, Exports},
         tcp::capture::{SentPacket, capture},
     },
     run::Verdict,
-    runner::Runner,
     story::{
         self, omissions,
         timeline::{self, Moment},
@@ -36,6 +23,21 @@ use crate::{
         conclusion::Conclusion,
         text::{self, count, ms},
     },
+};
+
+use super::{
+    arguments::ReplayArgs,
+    debugging::PendingSession,
+    outcome::{Outcome, Printed},
+    simulation::Simulation,
+};
+use crate::{
+    node::{
+        adapter::Adapter,
+        checks::{CONFIGURATION, micros},
+        scenario::Plan,
+    },
+    runner::Runner,
     verdict::{
         drift,
         failure::{self, Failure, invalid},
@@ -43,7 +45,6 @@ use crate::{
 };
 
 impl Simulation {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay_command(
         &self,
         runner: &Runner,
@@ -173,7 +174,6 @@ impl Simulation {
     }
 
     /// Runs a plan again for its exports, and returns the commands that open its core files.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn export(
         &self,
         runner: &Runner,
@@ -242,7 +242,6 @@ fn create_directory(path: &Path) -> Result<(), Box<Failure>> {
 }
 
 /// Returns the moment before which the exports are taken or the debugger starts, if the user has chosen one.
-#[cfg_attr(feature = "lazy-engine", inline)]
 fn stop_moment(
     args: &ReplayArgs,
     plan: &Plan,

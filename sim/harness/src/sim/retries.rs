@@ -9,19 +9,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{progress::Progress, simulation::Simulation};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     input::{
         fault::FaultKind,
         plan::{CodeSite, SiteFault},
     },
-    node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
     platform::role_site::RoleSite,
     run::Verdict,
-    runner::Runner,
     story::omissions,
     util::text,
+};
+
+use super::{progress::Progress, simulation::Simulation};
+use crate::{
+    node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
+    runner::Runner,
     verdict::{drift, failure::Failure},
 };
 
@@ -87,7 +90,6 @@ fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<Fau
 
 impl Simulation {
     /// Plans the retries of the file `path`, whose replay has had this verdict.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn retries_of<'a>(
         &'a self,
         saved: &'a Plan,
@@ -119,7 +121,6 @@ impl Simulation {
 
 impl Retries<'_> {
     /// Runs them, but starts none after `time_limit`. Saves and reports the first that fails.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run(
         &self,
         runner: &Runner,
@@ -192,7 +193,6 @@ impl Retries<'_> {
         struck.map(|fault| &fault.kind).collect()
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn report(&self, runner: &Runner, plan: Plan, violation: Violation) -> Box<Failure> {
         if violation.property == CONFIGURATION {
             return violation.into();

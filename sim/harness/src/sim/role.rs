@@ -2,15 +2,13 @@
 
 use std::{any::Any, fmt::Debug, marker::PhantomData, ops::RangeInclusive};
 
-use crate::{
-    node::{
-        boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
-        interface::{Input, Io, Node},
-        role::{ProgramTraits, RoleOptions},
-        task::Duties,
-    },
-    platform::site::Config,
-    util::random::Random,
+use sim_engine::{platform::site::Config, util::random::Random};
+
+use crate::node::{
+    boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
+    interface::{Input, Io, Node},
+    role::{ProgramTraits, RoleOptions},
+    task::Duties,
 };
 
 /// The node type of [`Sim::cluster`](crate::Sim::cluster), whose nodes all belong to named [roles](Role). It has no values.

@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use sim_engine::{
+    record::tally::Tally,
+    util::text::{self, count},
+};
+
 use super::gaps::{Gap, GapKind, first_names};
 use crate::{
     node::{checks::Checks, task::TaskKind},
-    record::tally::Tally,
-    util::text::{self, count},
     verdict::outcomes::{self, Attempts},
 };
 

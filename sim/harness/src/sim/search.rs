@@ -2,10 +2,7 @@
 
 use std::{env, path::Path};
 
-use super::{
-    progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
@@ -18,11 +15,21 @@ use crate::{
             controlled_sweep, is_nondeterministic,
         },
     },
-    generate::settings::Settings,
     input::{
         fault_table::{ByDefault, FaultName, NodeKinds},
         scenario::validation::{Validation, within},
     },
+    util::{
+        panics::{catch_quietly, quiet_this_thread},
+        text::count,
+    },
+};
+
+use super::{
+    progress::Progress, regressions::Regressions, simulation::Simulation, summary::Summary,
+};
+use crate::{
+    generate::settings::Settings,
     node::{
         adapter::Adapter,
         checks::{CONFIGURATION, micros},
@@ -30,10 +37,6 @@ use crate::{
         scenario::Plan,
     },
     runner::{self, Runner},
-    util::{
-        panics::{catch_quietly, quiet_this_thread},
-        text::count,
-    },
     verdict::failure::{self, Failure, SCENARIO_VARIABLE, SEED_VARIABLE, invalid},
 };
 
@@ -42,7 +45,6 @@ const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn run(&self) -> Result<Summary, Box<Failure>> {
         self.validate()?;
         if let Some(path) = env::var_os(SCENARIO_VARIABLE) {
@@ -86,7 +88,6 @@ impl Simulation {
     }
 
     /// Runs a scenario file, and returns its story.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn replay(&self, path: &Path) -> Result<String, Box<Failure>> {
         self.validate_roles()?;
         runner::replay(failure::read(path, &self.checks)?, path, &self.output)
@@ -171,7 +172,6 @@ impl Simulation {
 
     /// Makes one pass over the seeds, in which each has `runs`. After a seed, `progress` receives the number of seeds
     /// that are done, and that seed's failure.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn sweep_pass(
         &self,
         runner: &Runner,
@@ -228,7 +228,6 @@ impl Simulation {
 
     /// Fails if a regression or a seed has failed. It shrinks the first seed, or that of each distinct failure if the sweep
     /// keeps going, and saves the results in `directory`.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn check_seeds(
         &self,
         runner: &Runner,
@@ -278,7 +277,6 @@ impl Simulation {
     }
 
     /// Returns the plan of a seed's first failing run, or else that of its first run, with its aimed faults listed.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn plan_of(&self, runner: &Runner, seed: u64) -> Plan {
         let find = || {
             quiet_this_thread();
@@ -290,7 +288,6 @@ impl Simulation {
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn report_seed(&self, runner: &Runner, failed: &Failed, directory: &Path) -> Box<Failure> {
         let Failed { seed, violation } = failed;
         let mut failure = if is_nondeterministic(violation) || violation.property == CONFIGURATION {

@@ -2,13 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{
-    arguments::{Invocation, SweepArgs},
-    outcome::{Interruption, Outcome, with_flags},
-    regressions::Regressions,
-    simulation::Simulation,
-};
-use crate::{
+use sim_engine::{
     explore::{
         shard::{
             self, DATE_SETTING, Identity,
@@ -16,8 +10,17 @@ use crate::{
         },
         sweep::SweepResult,
     },
-    runner::Runner,
     util::interrupt,
+};
+
+use super::{
+    arguments::{Invocation, SweepArgs},
+    outcome::{Interruption, Outcome, with_flags},
+    regressions::Regressions,
+    simulation::Simulation,
+};
+use crate::{
+    runner::Runner,
     verdict::failure::{Failure, invalid},
 };
 
@@ -73,7 +76,6 @@ impl Simulation {
         run.resume_ignoring(unknown).map(Some).map_err(invalid)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn shard_command(
         &self,
         runner: &Runner,
@@ -115,7 +117,6 @@ impl Simulation {
         with_seeds_run(outcome, summary.swept.seeds, shard.part().seeds)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn merge_command(
         &self,
         runner: &Runner,

@@ -2,24 +2,26 @@
 
 use std::path::Path;
 
-use super::{progress::Progress, simulation::Simulation};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     explore::{
         shrink::{Budget, ShrinkResult, frugal::shrink_frugally, shrink_plan},
         sweep::DETERMINISM,
     },
+    run::{RUNAWAY, STEP_LIMIT, Verdict},
+    util::{interrupt, panics::quiet_this_thread, text::count},
+};
+
+use super::{progress::Progress, simulation::Simulation};
+use crate::{
     generate::role_plans::fit_to_roles,
     node::{adapter::Adapter, scenario::Plan},
-    run::{RUNAWAY, STEP_LIMIT, Verdict},
     runner::Runner,
-    util::{interrupt, panics::quiet_this_thread, text::count},
     verdict::{drift, failure::Failure},
 };
 
 impl Simulation {
     /// Shrinks a scenario that has shown `violation`, saves the result in `directory`, and reports it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn minimize(
         &self,
         runner: &Runner,
@@ -81,7 +83,6 @@ impl Simulation {
     }
 
     /// Saves a plan that has shown `violation`, and reports its replay.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn save_and_replay(
         &self,
         runner: &Runner,
@@ -97,7 +98,6 @@ impl Simulation {
     }
 
     /// Shrinks a scenario within the test's budget. `run_cached` may supply the verdict of a candidate more cheaply.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn shrink(
         &self,
         runner: &Runner,

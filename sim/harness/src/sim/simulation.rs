@@ -2,10 +2,14 @@
 
 use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Duration};
 
+use sim_engine::{
+    input::{fault_table::FaultName, scenario::StoryStyle},
+    platform::{debugger::Debugger, tcp::capture::CaptureFormat},
+};
+
 use super::role::BoxedRole;
 use crate::{
     generate::settings::Settings,
-    input::{fault_table::FaultName, scenario::StoryStyle},
     node::{
         boxed_node::NodeType,
         boxed_spec::SpecType,
@@ -13,7 +17,6 @@ use crate::{
         context::NoMessage,
         role::{Purpose, RoleOptions},
     },
-    platform::{debugger::Debugger, tcp::capture::CaptureFormat},
     verdict::failure::Output,
 };
 

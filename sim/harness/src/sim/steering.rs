@@ -2,11 +2,10 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use sim_engine::check::known_failure::KnownFailure;
+
 use super::Sim;
-use crate::{
-    check::known_failure::KnownFailure,
-    node::{checks::micros, interface::Node},
-};
+use crate::node::{checks::micros, interface::Node};
 
 /// Steering the search of programs.
 impl<N: Node> Sim<N> {

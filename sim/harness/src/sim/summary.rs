@@ -2,6 +2,12 @@
 
 use std::fmt;
 
+use sim_engine::{
+    explore::sweep::SweepResult,
+    record::tally::{AGE_LIMIT, Tally, Topic},
+    util::text::{self, count},
+};
+
 use super::{
     fault_grid,
     gaps::{Gap, GapKind},
@@ -10,12 +16,9 @@ use super::{
     simulation::Simulation,
 };
 use crate::{
-    explore::sweep::SweepResult,
     generate::programs::FIRST_AGED_SEED,
     node::fault_points::FAULT_POINT,
-    record::tally::{AGE_LIMIT, Tally, Topic},
     runner::director::{ADMIN_STEP, READY},
-    util::text::{self, count},
     verdict::{
         escapes,
         failure::{Failure, invalid},

@@ -2,6 +2,13 @@
 
 use std::{any::TypeId, collections::BTreeSet};
 
+use sim_engine::{
+    input::fault_table::{FaultName, NodeKinds, RoleRule},
+    record::tally::{Tally, Topic},
+    util::text::{self, count},
+    workload::UNDECIDED,
+};
+
 use super::{
     gaps::{
         self, Gap,
@@ -10,18 +17,14 @@ use super::{
     simulation::Simulation,
 };
 use crate::{
-    input::fault_table::{FaultName, NodeKinds, RoleRule},
     node::{
         context::NoMessage,
         fault_points::firings,
         membership::AdminStep,
         role::{Purpose, RoleOptions},
     },
-    record::tally::{Tally, Topic},
     runner::director::ADMIN_STEP,
-    util::text::{self, count},
     verdict::{auditor::FILES, escapes, observer::CONFLICTING_REPLY, stats},
-    workload::UNDECIDED,
 };
 
 /// The maximum number of nodes that a line of the summary names.
@@ -297,7 +300,7 @@ impl Simulation {
             ("message loss", !settings.message_loss),
             ("duplication", !settings.message_duplication || settings.ordered_links),
             ("reordering", settings.ordered_links),
-            ("aimed faults", tally.count(Topic::Event, crate::run::AIMED_FAULT) == 0),
+            ("aimed faults", tally.count(Topic::Event, sim_engine::run::AIMED_FAULT) == 0),
             (FaultName::Corruption.name(), tally.count(Topic::Event, FILES) == 0),
         ];
         unused.extend(others.into_iter().filter_map(|(name, is_off)| is_off.then_some(name)));

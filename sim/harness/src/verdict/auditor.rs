@@ -2,32 +2,33 @@
 
 use std::{cell::Cell, ops::Range, rc::Rc, time::Duration};
 
-use super::{
-    file_export::export_files,
-    observer::status_of,
-    requests::{always_changes, final_reads, final_writes, further_reads},
-    stats,
-};
-use crate::{
+use sim_engine::{
     events::annotation::Annotation,
     input::{
         fault::{FaultKind, FaultName},
         plan::PlannedFault,
     },
     interface::system::{RecordedOperationOf, ScenarioOf},
-    node::{
-        adapter::{Adapter, process_at, running_nodes},
-        boxed_spec::BoxedRequest,
-        checks::{STABLE_PERIOD, micros},
-        process::ProcessView,
-        role::Purpose,
-        scenario::{Call, Cluster},
-        shared::Shared,
-    },
     record::history::Outcome,
     run::operator::{HasOperator, Operator},
     util::text::{count, length},
     world::World,
+};
+
+use super::{
+    file_export::export_files,
+    observer::status_of,
+    requests::{always_changes, final_reads, final_writes, further_reads},
+    stats,
+};
+use crate::node::{
+    adapter::{Adapter, process_at, running_nodes},
+    boxed_spec::BoxedRequest,
+    checks::{STABLE_PERIOD, micros},
+    process::ProcessView,
+    role::Purpose,
+    scenario::{Call, Cluster},
+    shared::Shared,
 };
 
 /// The event of a run in which a node has set a timer.

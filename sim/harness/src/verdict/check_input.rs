@@ -1,16 +1,16 @@
 //! The standard input of a check or of a final test command: the history, or on request the entire run.
 
 use serde_json::{Map, Value, json};
-
-use crate::{
+use sim_engine::{
     interface::system::RecordedOperationOf,
-    node::{adapter::Adapter, boxed_spec::BoxedValue, checks::Checks, link::RunLink},
     platform::topology::NodeId,
     record::{
         fault_log::{FaultLog, LoggedFault},
         history::RecordedOperation,
     },
 };
+
+use crate::node::{adapter::Adapter, boxed_spec::BoxedValue, checks::Checks, link::RunLink};
 
 /// The field that the input of an entire run adds to each operation.
 const NODE: &str = "node";

@@ -10,15 +10,15 @@ use std::{
     io::{self, Read as _},
 };
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use crate::{
+use sim_engine::{
     input::plan::{FileHashes, SavedRun},
-    node::{adapter::Adapter, scenario::Plan},
     record::host_reads::{HostReads, hash_of_names},
     run::Verdict,
     util::text::{count, one_line},
 };
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::node::{adapter::Adapter, scenario::Plan};
 
 /// The hash of a file covers its length, and this much of its start.
 const MAX_HASHED_BYTES: u64 = 64 << 20;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
+use sim_engine::{
     check::violation::Violation,
-    node::link::FinalGap,
     record::tally::Tally,
     util::{ambient::Escape, thread_io::ThreadIo},
 };
+
+use crate::node::link::FinalGap;
 
 /// The property that a node violates if it changes a real file, opens a real socket or starts a thread.
 pub(crate) const ESCAPE: &str = "escape";

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::properties::check_workload;
-use crate::{
+use sim_engine::{
     check::{linearizability::Wording as _, violation::Violation},
     events::{
         annotation::Annotation,
         log::{StoryEvent, StoryEvents},
     },
-    node::{adapter::Adapter, checks::Checks, context::RequestId, scenario::Plan},
     platform::topology::NodeId,
     record::history::{AUDITOR, Outcome},
     run::{CONFIGURATION, EXIT, LIVENESS, Verdict},
     workload::Dependency,
 };
+
+use super::properties::check_workload;
+use crate::node::{adapter::Adapter, checks::Checks, context::RequestId, scenario::Plan};
 
 const REJECTION_ADVICE: &str = ". If the rejection is intended, see `expects_rejection`";
 
@@ -27,7 +28,6 @@ pub(crate) fn annotate_errors(verdict: &mut Verdict<Adapter>, errors: BTreeMap<R
 }
 
 /// Adds the node's own error to a failure of liveness, or else advice if the last final request was always rejected.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn explain_liveness(
     verdict: &mut Verdict<Adapter>,
     errors: &BTreeMap<RequestId, String>,
@@ -82,14 +82,13 @@ pub(crate) fn blame_limit(verdict: &mut Verdict<Adapter>, limit: Option<String>)
 }
 
 /// Adds the cycle of dependencies to the story of a run, if its workload has found one.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn annotate_cycle(plan: &Plan, verdict: &mut Verdict<Adapter>) {
     let Some(Err(anomaly)) = check_workload(&plan.cluster, &verdict.history) else { return };
     if verdict.violation.as_ref().is_none_or(|violation| violation.property != anomaly.name) {
         return;
     }
 
-    for Dependency { from, to, kind } in anomaly.cycle {
+    for Dependency { from, to, kind, .. } in anomaly.cycle {
         let edge = Annotation::Dependency { from, to, kind: kind.into() };
         verdict.told.push((verdict.simulated_us, edge.into_event()));
     }

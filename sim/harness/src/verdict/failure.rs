@@ -7,22 +7,23 @@ use std::{
     time::SystemTime,
 };
 
-use super::{drift, futility};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     input::{
         date::{DATE_VARIABLE, Date},
         scenario::StoryStyle,
     },
-    node::{
-        adapter::Adapter,
-        checks::{CONFIGURATION, Checks},
-        scenario::{self, Plan},
-    },
     record::host_reads::HostReads,
     run::Verdict,
     story::{story, story_of_file, timeline},
     util::{conclusion::Conclusion, directory::ignore_pages, text},
+};
+
+use super::{drift, futility};
+use crate::node::{
+    adapter::Adapter,
+    checks::{CONFIGURATION, Checks},
+    scenario::{self, Plan},
 };
 
 /// The environment variable that names a scenario file to replay instead of a search.
@@ -245,7 +246,6 @@ impl Output {
     }
 
     /// Saves a plan as the [checkpoint](Self::checkpoint) of a seed, or of shrinking, and returns the path.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn save_checkpoint(
         &self,
         seed: Option<u64>,
@@ -323,7 +323,6 @@ impl Output {
     }
 
     /// Saves a failing scenario in `directory`, under a name that its text determines, and returns the path.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn save(
         &self,
         scenario: &Plan,
@@ -353,7 +352,6 @@ impl Output {
     }
 
     /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn report(
         &self,
         scenario: &Plan,
@@ -387,7 +385,6 @@ impl Output {
 }
 
 /// Formats the story of a run, whose scenario may come from a file.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn story_of(scenario: &Plan, verdict: &Verdict<Adapter>, file: Option<&Path>) -> String {
     let width = story_width(scenario);
     let mut story = match file {
@@ -442,7 +439,6 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// Reads a scenario file, and gives it the test's checks.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn read(path: &Path, checks: &Checks) -> Result<Plan, Box<Failure>> {
     let invalid = |error: &dyn fmt::Display| {
         Failure::new(CONFIGURATION, format!("{}: {error}", path.display()))

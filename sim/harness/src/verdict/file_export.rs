@@ -2,11 +2,12 @@
 
 use std::{fs, io, path::Path};
 
-use crate::{
+use sim_engine::{
     disk::{status::InodeKind, volume::Volume},
-    node::{adapter::Adapter, scenario::Cluster},
     world::World,
 };
+
+use crate::node::{adapter::Adapter, scenario::Cluster};
 
 /// Copies the files of each node to a directory with its name, under `directory`.
 pub(super) fn export_files(

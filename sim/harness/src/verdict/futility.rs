@@ -3,7 +3,7 @@
 //! Generators and the shrinker produce such entries, and saved scenarios have them. So they are valid in a plan, and a pass lists them
 //! among its [omissions](super::omissions). Only in a scenario that a person has written are they an error.
 
-use crate::{
+use sim_engine::{
     input::{
         fault::FaultKind,
         plan::{CodeSite, Meanwhile, PlannedFault, SiteEffect, SiteFault},
@@ -12,9 +12,10 @@ use crate::{
             location::{self, Step},
         },
     },
-    node::{layout::Layout, membership::AdminStep, role::Purpose, scenario::Plan},
     record::omission::{AFTER_HEALING, NOT_PERMITTED, Omission, Subject},
 };
+
+use crate::node::{layout::Layout, membership::AdminStep, role::Purpose, scenario::Plan};
 
 /// The reason why an entry can have no effect, and what to write instead.
 struct Futility {
@@ -40,7 +41,6 @@ struct Entry {
 const PLANNED_FAULTS: &str = "extension.faults";
 
 /// Returns the futile faults and steps of a plan that has yet to be fitted to its roles.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn omissions(plan: &Plan) -> Vec<Omission> {
     let omission = |Entry { at_us, subject, futility, .. }| Omission {
         at_us,
@@ -51,7 +51,6 @@ pub(crate) fn omissions(plan: &Plan) -> Vec<Omission> {
 }
 
 /// Rejects the first futile entry of a scenario of programs, unless the harness may have written its `text`.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn check_handwritten(plan: &Plan, text: &str) -> Result<(), String> {
     // A saved scenario of programs has their fingerprints. A checkpoint of a handwritten one has none, but has the harness's layout.
     let is_saved = !plan.cluster.checks.has_programs()

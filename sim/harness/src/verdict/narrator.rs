@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::properties::SCRIPT;
-use crate::{
+use sim_engine::{
     check::linearizability::Wording as _,
     events::annotation::Annotation,
     input::scenario::StoryStyle,
     interface::system::{RecordedOperationOf, System as _},
-    node::{
-        adapter::Adapter,
-        boxed_node::BoxedMessage,
-        boxed_spec::BoxedValue,
-        scenario::{Call, Cluster},
-        task::RequestWording,
-    },
     platform::limits::Hashed,
     run::Verdict,
     story::narrator::{self, HasNarrator, Narrator},
+};
+
+use super::properties::SCRIPT;
+use crate::node::{
+    adapter::Adapter,
+    boxed_node::BoxedMessage,
+    boxed_spec::BoxedValue,
+    scenario::{Call, Cluster},
+    task::RequestWording,
 };
 
 /// The maximum number of a script's own lines in a story. A script may loop.

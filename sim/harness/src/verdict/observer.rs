@@ -2,22 +2,23 @@
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
-use super::{escapes, outcomes};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::annotation::Annotation,
-    node::{
-        adapter::{Adapter, StepReport, running_nodes},
-        checks::run_check,
-        context::RequestId,
-        process::ProcessView,
-        scenario::Cluster,
-        shared::Shared,
-        watchdog::run_callback,
-    },
     record::tally::Topic,
     run::STEP_LIMIT,
     world::invariant::{HasInvariants, Invariant, StepContext},
+};
+
+use super::{escapes, outcomes};
+use crate::node::{
+    adapter::{Adapter, StepReport, running_nodes},
+    checks::run_check,
+    context::RequestId,
+    process::ProcessView,
+    scenario::Cluster,
+    shared::Shared,
+    watchdog::run_callback,
 };
 
 /// The prefix under which a tally counts the evaluations of a "sometimes" assertion.

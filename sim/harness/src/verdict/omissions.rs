@@ -5,17 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outcomes::is_skipped;
-use crate::{
+use sim_engine::{
     events::annotation::Annotation,
     input::{
         fault::FaultKind,
         fault_table::FaultName,
         scenario::{Setup as _, StoryStyle},
-    },
-    node::{
-        adapter::Adapter,
-        scenario::{Call, Plan},
     },
     record::omission::{AFTER_HEALING, Omission, Subject},
     run::Verdict,
@@ -25,8 +20,13 @@ use crate::{
     },
 };
 
+use super::outcomes::is_skipped;
+use crate::node::{
+    adapter::Adapter,
+    scenario::{Call, Plan},
+};
+
 /// Ends the story of a pass with its omissions. `known` has those of the plan, and then those that the run has recorded.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn annotate(plan: &Plan, mut known: Vec<Omission>, verdict: &mut Verdict<Adapter>) {
     known.extend(missed_stalls(plan, verdict));
     known.sort_by_key(|omission| omission.at_us);

@@ -4,22 +4,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{requests::kind, role_faults::ROLE_FAULT};
-use crate::{
+use sim_engine::{
     check::known_failure::KNOWN_FAILURE,
     interface::system::RecordedOperationOf,
-    node::{
-        adapter::Adapter,
-        checks::Checks,
-        context::RequestId,
-        scenario::{Call, Plan},
-    },
     platform::role_site::RoleSite,
     record::{
         history::Outcome,
         tally::{AGE_LIMIT, SITE, Tally, Topic},
     },
     util::text,
+};
+
+use super::{requests::kind, role_faults::ROLE_FAULT};
+use crate::node::{
+    adapter::Adapter,
+    checks::Checks,
+    context::RequestId,
+    scenario::{Call, Plan},
 };
 
 /// The prefixes of the counters. The label of an operation or a task follows, and in the last two a tab and a text.

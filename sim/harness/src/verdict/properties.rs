@@ -2,22 +2,12 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use strum::VariantArray;
-
-use super::{auditor::Auditor, stats};
-use crate::{
+use sim_engine::{
     check::{
         linearizability::{Operation, StateMachine as _},
         violation::Violation,
     },
     interface::system::{RecordedOperationOf, ScenarioOf},
-    node::{
-        adapter::{Adapter, process_at},
-        boxed_spec::SpecType,
-        role::Purpose,
-        scenario::Cluster,
-        watchdog::run_callback,
-    },
     platform::kernel::Usage,
     record::{
         history::{AUDITOR, Outcome, RecordedOperation},
@@ -29,6 +19,16 @@ use crate::{
     },
     workload::{Anomaly, LINEARIZABILITY, UNDECIDED},
     world::{INVARIANT, MISUSE, World},
+};
+use strum::VariantArray;
+
+use super::{auditor::Auditor, stats};
+use crate::node::{
+    adapter::{Adapter, process_at},
+    boxed_spec::SpecType,
+    role::Purpose,
+    scenario::Cluster,
+    watchdog::run_callback,
 };
 
 /// The property that is violated if a script returns an error, or does not end.
@@ -127,7 +127,6 @@ fn validated(anomaly: Anomaly, length: usize) -> Anomaly {
 }
 
 /// Checks that a history is linearizable, if the test asks for that.
-#[cfg_attr(feature = "lazy-engine", inline)]
 fn check_linearizability(
     cluster: &Cluster,
     history: &[RecordedOperationOf<Adapter>],
@@ -166,7 +165,6 @@ fn check_linearizability(
 }
 
 /// Applies the check of the workload to a history, or else that of linearizability.
-#[cfg_attr(feature = "lazy-engine", inline)]
 pub(crate) fn check_history(
     cluster: &Cluster,
     history: &[RecordedOperationOf<Adapter>],
@@ -232,7 +230,6 @@ impl HasProperties for Adapter {
     type Property = HistoryProperty;
     type Held = ();
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn evidence(
         scenario: &ScenarioOf<Self>,
         world: &World<Self>,
@@ -266,7 +263,6 @@ impl HasProperties for Adapter {
 }
 
 impl Property<Evidence> for HistoryProperty {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn judge(
         self,
         Evidence { history, cluster, restarted, lost_at, audit_from, usage }: &Evidence,

@@ -7,14 +7,14 @@ use std::{
 };
 
 use rustc_hash::FxHashMap;
-
-use crate::{
+use sim_engine::{
     check::linearizability::StateMachine as _,
-    node::{
-        boxed_spec::{BoxedRequest, BoxedState, SpecType},
-        scenario::Scenario,
-    },
     util::{random::Random, text::abridged, variants},
+};
+
+use crate::node::{
+    boxed_spec::{BoxedRequest, BoxedState, SpecType},
+    scenario::Scenario,
 };
 
 /// The number of generated requests from which the kinds and the states of a specification are sampled.

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
+use sim_engine::{
     input::{
         fault_table::FaultName,
         fault_titles::{KILL, title_of},
         scenario::StoryStyle,
     },
-    node::scenario::Plan,
     record::{
         fault_log::{EXIT, FaultLog},
         tally::Tally,
     },
 };
+
+use crate::node::scenario::Plan;
 
 /// The prefix of the counters. The name of a role, a tab and the title of a fault follow.
 pub(crate) const ROLE_FAULT: &str = "faults of a role: ";

@@ -6,19 +6,20 @@ use std::{
     time::Duration,
 };
 
-use super::requests::{SAMPLES, changes, kinds};
-use crate::{
+use sim_engine::{
     check::linearizability::StateMachine as _,
-    node::{
-        boxed_spec::{BoxedState, BoxedValue, SpecType},
-        scenario::Call,
-    },
     platform::kernel::Usage,
     record::{
         history::{Outcome, RecordedOperation},
         tally::Tally,
     },
     run::clients::AUDITOR,
+};
+
+use super::requests::{SAMPLES, changes, kinds};
+use crate::node::{
+    boxed_spec::{BoxedState, BoxedValue, SpecType},
+    scenario::Call,
 };
 
 /// The prefixes under which a tally counts the runs that could have shown a case, and those that did.

@@ -23,7 +23,7 @@ pub struct Entry<'a, S: Spec> {
 }
 
 /// What the search needs of a specification. Unlike a [`Spec`], a boxed state can provide it.
-pub(crate) trait StateMachine: Clone + Eq + Hash {
+pub trait StateMachine: Clone + Eq + Hash {
     type Request: Debug + Eq + Hash;
     type Response: Debug + Eq + Hash;
 
@@ -66,10 +66,10 @@ impl<S: Spec> StateMachine for S {
 
 /// An [`Entry`] of any [`StateMachine`].
 #[derive_where(Clone, Copy)]
-pub(crate) struct Operation<'a, S: StateMachine> {
-    pub(crate) request: &'a S::Request,
-    pub(crate) invoked: u64,
-    pub(crate) completion: Option<(u64, &'a S::Response)>,
+pub struct Operation<'a, S: StateMachine> {
+    pub request: &'a S::Request,
+    pub invoked: u64,
+    pub completion: Option<(u64, &'a S::Response)>,
 }
 
 impl<S: StateMachine> Operation<'_, S> {
@@ -80,7 +80,7 @@ impl<S: StateMachine> Operation<'_, S> {
 }
 
 /// The words for requests and responses in the explanation of a violation.
-pub(crate) trait Wording<S: StateMachine> {
+pub trait Wording<S: StateMachine> {
     fn request(&self, request: &S::Request) -> String;
     fn response(&self, request: &S::Request, response: &S::Response) -> String;
 }

@@ -29,12 +29,14 @@
 //! 3. If a key has no legal order, further searches reduce its operations to a few that contradict each other.
 
 pub(crate) mod entry;
-pub(crate) mod search;
+pub mod search;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(crate) use self::entry::{Operation, StateMachine, Wording};
+pub use self::entry::Operation;
+pub use self::entry::StateMachine;
+pub use self::entry::Wording;
 use self::search::{Outcome, Search};
 pub use self::{
     entry::{Entry, Words},
@@ -104,7 +106,7 @@ pub fn check_within<S: Spec>(
 }
 
 /// Like [`check`], for a history that begins in the `initial` state.
-pub(crate) fn check_from<S: StateMachine>(
+pub fn check_from<S: StateMachine>(
     initial: &S,
     history: &[Operation<'_, S>],
     limits: Limits,

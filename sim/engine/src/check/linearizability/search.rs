@@ -57,7 +57,7 @@ impl Limits {
         Self { steps, bytes }
     }
 
-    pub(crate) fn of_steps(steps: u64) -> Self {
+    pub fn of_steps(steps: u64) -> Self {
         Self { steps, bytes: usize::MAX }
     }
 }

@@ -29,7 +29,7 @@ const PARTIAL_VERSION: u64 = 2;
 const MAX_SHOWN_BYTES: usize = 100;
 
 /// The setting of an identity that holds the date of its seeds.
-pub(crate) const DATE_SETTING: &str = "date";
+pub const DATE_SETTING: &str = "date";
 
 /// The name of each topic in a file.
 const TOPICS: [(&str, Topic); 5] = [
@@ -51,7 +51,7 @@ pub struct Identity {
 
 impl Identity {
     /// Describes the dates of two identities, if they differ. Other settings follow from the date, so it is the one to report.
-    pub(crate) fn date_difference(&self, other: &Self) -> Option<String> {
+    pub fn date_difference(&self, other: &Self) -> Option<String> {
         let date_of = |identity: &Self| identity.settings.get(DATE_SETTING)?.parse::<Date>().ok();
         let ours = date_of(self)?;
         let theirs = date_of(other)?;

@@ -8,7 +8,7 @@ mod error;
 mod file;
 mod format;
 mod part;
-pub(crate) mod run;
+pub mod run;
 
 use std::{
     cmp::Reverse,
@@ -22,7 +22,7 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
-pub(crate) use self::format::DATE_SETTING;
+pub use self::format::DATE_SETTING;
 use self::format::{Contents, Header, Remainder};
 pub use self::{
     error::ShardError,
@@ -151,7 +151,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
 }
 
 /// Returns the date of the shard in a file, if it is valid and has one. Its reader reports any error.
-pub(crate) fn date_of(path: &Path) -> Option<Date> {
+pub fn date_of(path: &Path) -> Option<Date> {
     // A pipe can be read only once.
     let bytes = path.is_file().then(|| file::read_file(path))?.ok()?;
     let contents = Contents::decode(path, &bytes).ok()?;

@@ -44,8 +44,8 @@ pub struct ShardRun {
     path: PathBuf,
     header: Header,
     part: Sweep,
-    pub(crate) time_limit: Option<Duration>,
-    pub(crate) earlier: SweepState,
+    pub time_limit: Option<Duration>,
+    pub earlier: SweepState,
     /// The end that an earlier process has recorded.
     earlier_end: Option<ShardEnd>,
     /// The earliest time of the next save, if it saves as it goes.
@@ -88,7 +88,7 @@ impl ShardRun {
     }
 
     /// Like [`Self::resume`], for a caller that does not know some settings of its identity yet.
-    pub(crate) fn resume_ignoring(mut self, unknown: &[&str]) -> Result<Self, ShardError> {
+    pub fn resume_ignoring(mut self, unknown: &[&str]) -> Result<Self, ShardError> {
         self.next_save = Some(Mutex::new(Instant::now()));
         if !fs::metadata(&self.path).is_ok_and(|metadata| metadata.len() > 0) {
             return Ok(self);
@@ -158,7 +158,7 @@ impl ShardRun {
     }
 
     /// Saves the progress, if the shard does so as it goes and has not just done it.
-    pub(crate) fn save_if_due(&self, state: &SweepState) -> io::Result<()> {
+    pub fn save_if_due(&self, state: &SweepState) -> io::Result<()> {
         let Some(next_save) = &self.next_save else { return Ok(()) };
         let mut next_save = next_save.lock().expect("lock is not poisoned");
         let began = Instant::now();
@@ -173,7 +173,7 @@ impl ShardRun {
     }
 
     /// Writes the file of a shard whose sweep has returned.
-    pub(crate) fn end(&self, state: SweepState) -> Result<(SweepResult, ShardEnd), ShardError> {
+    pub fn end(&self, state: SweepState) -> Result<(SweepResult, ShardEnd), ShardError> {
         let SweepState { swept, finished, interrupted_by } = state;
         let has_stopped = self.part.stop_at_first && !swept.failed.is_empty();
         let end = match interrupted_by {

@@ -19,7 +19,7 @@ use crate::{
 const LATE_SEEDS: u64 = 3;
 
 /// Like [`shrink_plan`](super::shrink_plan), within about `max_runs` runs.
-pub(crate) fn shrink_frugally<S: HasProperties + Shrinkable>(
+pub fn shrink_frugally<S: HasProperties + Shrinkable>(
     plan: &PlanOf<S>,
     budget: Budget,
     max_runs: usize,

@@ -17,14 +17,14 @@
 //! in list order wins, so the result does not depend on the number of jobs unless time runs out.
 
 mod candidates;
-pub(crate) mod frugal;
+pub mod frugal;
 mod passes;
 mod rounds;
 mod shrinker;
 mod stalls;
 mod suspects;
 
-pub(crate) use self::shrinker::is_same_failure;
+pub use self::shrinker::is_same_failure;
 pub use self::{
     candidates::Shrinkable,
     shrinker::{Budget, ShrinkResult},

@@ -208,7 +208,7 @@ where
 
 /// Returns whether `other` is the same failure as `first`. Many bugs violate "invariant", so those are distinguished by
 /// the lines of their panics, or else by the first words of their messages, ignoring numbers and names.
-pub(crate) fn is_same_failure(first: &Violation, other: &Violation) -> bool {
+pub fn is_same_failure(first: &Violation, other: &Violation) -> bool {
     let is_invariant = first.property == INVARIANT;
     if other.property != first.property {
         return !is_invariant && other.also.contains(&first.property);

@@ -47,17 +47,17 @@ impl PlannedFault {
 
 /// The numbers of active faults that act within one node.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Conditions {
-    pub(crate) torn_log: u32,
-    pub(crate) process_crash: u32,
-    pub(crate) fragmentation: u32,
-    pub(crate) task_reordering: u32,
-    pub(crate) thread_stalls: u32,
+pub struct Conditions {
+    pub torn_log: u32,
+    pub process_crash: u32,
+    pub fragmentation: u32,
+    pub task_reordering: u32,
+    pub thread_stalls: u32,
     /// The number of graceful stops so far, and whether one of them was an upgrade.
-    pub(crate) stop_requests: u32,
-    pub(crate) is_upgraded: bool,
+    pub stop_requests: u32,
+    pub is_upgraded: bool,
     /// Whether the process is paused, so that only its kernel takes this step.
-    pub(crate) is_paused: bool,
+    pub is_paused: bool,
     /// Whether the run has healed.
-    pub(crate) is_healed: bool,
+    pub is_healed: bool,
 }

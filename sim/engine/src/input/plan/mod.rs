@@ -8,13 +8,15 @@ use std::ops::{Deref, DerefMut, Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+pub use self::fault::Conditions;
 pub use self::fault::PlannedFault;
-pub(crate) use self::{
-    fault::Conditions,
-    saved_run::{FileHashes, SavedRun},
-};
+pub use self::saved_run::FileHashes;
+pub use self::saved_run::SavedRun;
+pub use super::site::CodeSite;
+pub use super::site::Meanwhile;
+pub use super::site::SiteEffect;
 pub use super::site::SiteFault;
-pub(crate) use super::site::{CodeSite, Meanwhile, SiteEffect, ThreadSites};
+pub use super::site::ThreadSites;
 use super::{
     fault::{FaultKind, FaultName},
     network::Sent,
@@ -35,93 +37,93 @@ pub(crate) const MAX_FAULTS: usize = 100_000;
 #[serde(deny_unknown_fields)]
 pub struct Plan<C, A, W> {
     version: u32,
-    pub(crate) scenario: Scenario<C, A, W>,
+    pub scenario: Scenario<C, A, W>,
     #[serde(default)]
-    pub(crate) extension: Extension,
+    pub extension: Extension,
 }
 
 /// What a plan adds to its scenario.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Extension {
-    pub(crate) faults: Vec<PlannedFault>,
+pub struct Extension {
+    pub faults: Vec<PlannedFault>,
     /// The fates that replace those which the network draws, until it heals. A schedule takes precedence.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) fates: Vec<Sent>,
+    pub fates: Vec<Sent>,
     /// Whether links behave like TCP connections.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) ordered_links: bool,
+    pub ordered_links: bool,
     /// Whether the scenario's `cut_off` nodes are also down.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) cut_off_is_down: bool,
+    pub cut_off_is_down: bool,
     /// If set, a client sends its next request after this many microseconds without a reply, and its timeouts count from
     /// healing. A late reply is often the only evidence of what a node did.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) pipeline_after_us: Option<u64>,
+    pub pipeline_after_us: Option<u64>,
     /// Whether the `after_us` of an operation counts from the start of the run, so that the load is steady. It still waits for
     /// its client's previous one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) paced: bool,
+    pub paced: bool,
     /// The run that a scenario of programs was saved from, and the files of the host that it has read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) saved_run: Option<SavedRun>,
+    pub saved_run: Option<SavedRun>,
     #[serde(skip_serializing_if = "FileHashes::is_empty")]
-    pub(crate) host_files: FileHashes,
+    pub host_files: FileHashes,
     /// A file stores the faults that the run chose instead.
     #[serde(skip)]
-    pub(crate) aimed: Aiming,
+    pub aimed: Aiming,
 }
 
 /// How a run aims faults at rare steps. The default aims none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Aiming {
-    pub(crate) faults: Vec<FaultName>,
+pub struct Aiming {
+    pub faults: Vec<FaultName>,
     /// The chance that a kind of step is a target, and that a rare step of such a kind is hit.
-    pub(crate) target_percent: u32,
-    pub(crate) hit_percent: u32,
+    pub target_percent: u32,
+    pub hit_percent: u32,
     /// Whether the targets are instead the steps in which a message makes a node send to all others, as a quorum does.
-    pub(crate) targets_broadcasts: bool,
+    pub targets_broadcasts: bool,
     /// The mean time between faults beyond an initial burst, in microseconds.
-    pub(crate) interval_us: u64,
+    pub interval_us: u64,
     /// The number of other nodes that an isolated node takes along.
-    pub(crate) companions: u32,
+    pub companions: u32,
     /// Whether a node gets all requests after a rare step in which a message makes it send to all others.
-    pub(crate) has_hot_spots: bool,
+    pub has_hot_spots: bool,
     /// Whether the nodes with unsynced entries lose power right after some replies.
-    pub(crate) cuts_power: bool,
+    pub cuts_power: bool,
     /// The chance that a rare step of a node brings it copies of earlier rare messages.
-    pub(crate) duplicate_percent: u32,
+    pub duplicate_percent: u32,
     /// The time before which no fault is aimed, in microseconds.
-    pub(crate) from_us: u64,
+    pub from_us: u64,
     /// The nodes that matter, if the cluster has several roles.
-    pub(crate) scope: Option<AimScope>,
+    pub scope: Option<AimScope>,
     /// The nodes at whose file operations crashes are aimed, and how.
-    pub(crate) file_nodes: Vec<u32>,
-    pub(crate) files: FileAiming,
+    pub file_nodes: Vec<u32>,
+    pub files: FileAiming,
 }
 
 /// How a run aims crashes at file operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FileAiming {
+pub struct FileAiming {
     /// The chance that the first crash point of a kind is hit, and that a hit kills only the process.
-    pub(crate) hit_percent: u32,
-    pub(crate) kill_percent: u32,
+    pub hit_percent: u32,
+    pub kill_percent: u32,
     /// The mean time between crashes beyond an initial burst, in microseconds.
-    pub(crate) interval_us: u64,
+    pub interval_us: u64,
 }
 
 /// The parts of a cluster with several roles that aiming tells apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AimScope {
+pub struct AimScope {
     /// The number of nodes at which faults are aimed. They are the first.
-    pub(crate) servers: u32,
+    pub servers: u32,
     /// The nodes among which quorums are formed.
-    pub(crate) group: RangeInclusive<u32>,
-    pub(crate) clients: Range<u32>,
+    pub group: RangeInclusive<u32>,
+    pub clients: Range<u32>,
 }
 
 impl Aiming {
-    pub(crate) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.faults.is_empty()
             || self.duplicate_percent > 0
             || self.has_hot_spots

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 /// The failure of a run, and the hash of its event log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct SavedRun {
-    pub(crate) log_hash: String,
-    pub(crate) property: String,
-    pub(crate) what: String,
+pub struct SavedRun {
+    pub log_hash: String,
+    pub property: String,
+    pub what: String,
 }
 
 /// The hashes of files, by directory and name. A directory ends with `/`, and the name `.` stands for its list of names.
-pub(crate) type FileHashes = BTreeMap<String, BTreeMap<String, String>>;
+pub type FileHashes = BTreeMap<String, BTreeMap<String, String>>;

@@ -18,13 +18,13 @@ pub fn place(text: &str, path: &[Step]) -> Option<(usize, usize)> {
 }
 
 /// Returns the number in a top-level field of the RON `text`, without parsing the rest.
-pub(crate) fn number(text: &str, field: &str) -> Option<u32> {
+pub fn number(text: &str, field: &str) -> Option<u32> {
     let value = &text[offset(text, &[Step::Field(field.into())])?..];
     value.split(|ch: char| !ch.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// Returns the first string in the value at a path of fields in the RON `text`, without parsing the rest. It must have no escapes.
-pub(crate) fn first_string<'a>(text: &'a str, fields: &[&str]) -> Option<&'a str> {
+pub fn first_string<'a>(text: &'a str, fields: &[&str]) -> Option<&'a str> {
     let path = Vec::from_iter(fields.iter().map(|field| Step::Field((*field).into())));
     let value = &text[offset(text, &path)?..];
     let (wrapper, rest) = value.split_once('"')?;

@@ -30,7 +30,7 @@ use crate::input::{
 };
 
 /// The maximum number of administrative operations in a run.
-pub(crate) const MAX_CHANGES: usize = 100;
+pub const MAX_CHANGES: usize = 100;
 /// The maximum number of clients in a run.
 const MAX_CLIENTS: u32 = 10_000;
 /// The maximum number of timer firings before the run heals. A replay keeps the events of each, which takes about a
@@ -81,7 +81,6 @@ pub struct Scenario<C, A, W> {
 /// The way in which a story presents a run.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoryStyle {
     /// Every event that concerns the violation, with messages in the words of their nodes.
     #[default]

@@ -12,7 +12,7 @@
 //!
 //! `cfg(test)` holds only in unit tests. For a test in `tests/`, switch by a cargo feature of your own instead.
 //!
-//! The files work in any step of a [`Node`](crate::Node), and in the tasks and blocking jobs of a service, but not
+//! The files work in any step of a `Node`, and in the tasks and blocking jobs of a service, but not
 //! under `Model`. Each node has a directory of its own, which is its working directory and has the path `/data`. Calls
 //! take no simulated time.
 //!
@@ -91,7 +91,7 @@
 mod directory;
 mod file;
 mod metadata;
-pub(crate) mod path;
+pub mod path;
 
 pub use self::{
     directory::{

@@ -19,20 +19,16 @@ thread_local! {
     static OF_JOB: RefCell<Option<Volume>> = const { RefCell::new(None) };
 }
 
-pub(crate) fn set_volume_of_step(volume: Option<Rc<Volume>>) {
+pub fn set_volume_of_step(volume: Option<Rc<Volume>>) {
     OF_STEP.set(volume);
 }
 
-#[cfg_attr(
-    not(all(feature = "async", tokio_unstable)),
-    allow(dead_code, reason = "only a service has jobs")
-)]
-pub(crate) fn set_volume_of_job(volume: Option<Volume>) {
+pub fn set_volume_of_job(volume: Option<Volume>) {
     OF_JOB.set(volume);
 }
 
 /// Returns the volume of the node whose code is running.
-pub(crate) fn current_volume() -> io::Result<Volume> {
+pub fn current_volume() -> io::Result<Volume> {
     let of_step = OF_STEP.try_with(|it| it.borrow().as_deref().cloned()).ok().flatten();
     let volume = of_step.or_else(|| OF_JOB.try_with(|it| it.borrow().clone()).ok().flatten());
     volume.ok_or_else(|| {

@@ -9,11 +9,11 @@ use crate::platform::topology::NodeId;
 const FIRST_SPARE_PORT: u16 = 61_000;
 const SPARE_PORTS: u16 = 4_000;
 
-pub(crate) struct SentPacket {
-    pub(crate) at_us: u64,
-    pub(crate) from: NodeId,
-    pub(crate) to: NodeId,
-    pub(crate) packet: Portable,
+pub struct SentPacket {
+    pub at_us: u64,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub packet: Portable,
 }
 
 /// One end of a packet's way.
@@ -69,7 +69,7 @@ struct Stream {
 }
 
 /// Converts the packets of a run that starts at `start_us` since the Unix epoch. Bare acknowledgements are left out.
-pub(crate) fn capture(mut packets: Vec<SentPacket>, start_us: u64) -> Vec<CapturedPacket> {
+pub fn capture(mut packets: Vec<SentPacket>, start_us: u64) -> Vec<CapturedPacket> {
     packets.sort_by_key(|packet| packet.at_us);
 
     let mut streams = BTreeMap::new();

@@ -15,18 +15,18 @@ const BYTES_PER_EFFECT: u64 = 2_700;
 
 /// A bound UDP socket.
 #[derive(Default)]
-pub(crate) struct UdpPort {
+pub struct UdpPort {
     /// Whether it is bound to the loopback address, which no other node reaches.
-    pub(crate) is_local: bool,
+    pub is_local: bool,
     /// The only sender that it accepts, with its port, once it is connected.
-    pub(crate) peer: Option<(NodeId, u16)>,
-    pub(crate) received: VecDeque<(NodeId, Udp)>,
-    pub(crate) readers: Vec<Waker>,
+    pub peer: Option<(NodeId, u16)>,
+    pub received: VecDeque<(NodeId, Udp)>,
+    pub readers: Vec<Waker>,
 }
 
 #[derive(Default)]
-pub(crate) struct UdpTable {
-    pub(crate) ports: BTreeMap<u16, UdpPort>,
+pub struct UdpTable {
+    pub ports: BTreeMap<u16, UdpPort>,
     /// The datagrams of this step, each with its receiver.
     sent: Vec<(NodeId, Udp)>,
     /// Their number, where a large one counts as several.
@@ -35,26 +35,20 @@ pub(crate) struct UdpTable {
 
 impl UdpTable {
     /// Sends a datagram, and returns the weight of those of this step.
-    pub(crate) fn send(&mut self, to: NodeId, datagram: Udp) -> u64 {
+    pub fn send(&mut self, to: NodeId, datagram: Udp) -> u64 {
         self.weight += 1 + datagram.bytes.0.len() as u64 / BYTES_PER_EFFECT;
         self.sent.push((to, datagram));
         self.weight
     }
 
     /// Ends a step, and returns its datagrams.
-    pub(crate) fn take_sent(&mut self) -> Vec<(NodeId, Udp)> {
+    pub fn take_sent(&mut self) -> Vec<(NodeId, Udp)> {
         self.weight = 0;
         std::mem::take(&mut self.sent)
     }
 
     /// Handles a datagram that arrives at `node`.
-    pub(crate) fn receive(
-        &mut self,
-        node: NodeId,
-        from: NodeId,
-        datagram: Udp,
-        wakers: &mut Vec<Waker>,
-    ) {
+    pub fn receive(&mut self, node: NodeId, from: NodeId, datagram: Udp, wakers: &mut Vec<Waker>) {
         let Some(port) = self.ports.get_mut(&datagram.to_port) else { return };
         let is_accepted = (from == node || !port.is_local)
             && port.peer.is_none_or(|peer| peer == (from, datagram.from_port));

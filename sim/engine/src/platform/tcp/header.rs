@@ -35,25 +35,25 @@ impl IpHeader {
 
 /// A packet's header, if it has one. An absent one adds nothing to its text or its hash, on which saved runs depend.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct OptionalHeader(Option<Box<IpHeader>>);
+pub struct OptionalHeader(Option<Box<IpHeader>>);
 
 impl OptionalHeader {
     pub(crate) const NONE: Self = Self(None);
 
-    pub(crate) fn new(header: IpHeader) -> Self {
+    pub fn new(header: IpHeader) -> Self {
         Self(Some(Box::new(header)))
     }
 
-    pub(crate) fn is_some(&self) -> bool {
+    pub fn is_some(&self) -> bool {
         self.0.is_some()
     }
 
-    pub(crate) fn get(&self) -> Option<IpHeader> {
+    pub fn get(&self) -> Option<IpHeader> {
         self.0.as_deref().copied()
     }
 
     /// Ends the text of its packet.
-    pub(super) fn finish(&self, packet: &mut fmt::DebugStruct<'_, '_>) -> fmt::Result {
+    pub fn finish(&self, packet: &mut fmt::DebugStruct<'_, '_>) -> fmt::Result {
         if let Some(header) = &self.0 {
             packet.field("header", header);
         }

@@ -16,7 +16,7 @@ pub(super) fn count_segment(segment: &Segment) {
     }
 }
 
-pub(crate) struct Loopback {
+pub struct Loopback {
     seed: u64,
     /// The generator, from its first use on.
     random: Option<Box<Random>>,
@@ -25,11 +25,11 @@ pub(crate) struct Loopback {
 }
 
 impl Loopback {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self { seed, random: None, in_flight: VecDeque::new() }
     }
 
-    pub(crate) fn send(&mut self, now: Duration, segment: Segment) {
+    pub fn send(&mut self, now: Duration, segment: Segment) {
         count_segment(&segment);
 
         let random =
@@ -39,11 +39,11 @@ impl Loopback {
     }
 
     /// Removes the next segment, if it has arrived.
-    pub(crate) fn receive(&mut self, now: Duration) -> Option<Segment> {
+    pub fn receive(&mut self, now: Duration) -> Option<Segment> {
         self.in_flight.pop_front_if(|(arrival, _)| *arrival <= now).map(|(_, segment)| segment)
     }
 
-    pub(crate) fn next_arrival(&self) -> Option<Duration> {
+    pub fn next_arrival(&self) -> Option<Duration> {
         self.in_flight.front().map(|(arrival, _)| *arrival)
     }
 }

@@ -22,10 +22,10 @@ const TAG_BYTES: u8 = 16;
 
 /// A message between async nodes: a datagram, a call, an answer, or a segment of a stream.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Packet<Call, Answer>(pub(crate) Payload<Call, Answer>);
+pub struct Packet<Call, Answer>(pub Payload<Call, Answer>);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Payload<Call, Answer> {
+pub enum Payload<Call, Answer> {
     Datagram(Call),
     Call(Id, Call),
     Answer(Id, Answer),
@@ -35,15 +35,15 @@ pub(crate) enum Payload<Call, Answer> {
 
 /// A datagram between two UDP sockets.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Udp {
-    pub(crate) from_port: u16,
+pub struct Udp {
+    pub from_port: u16,
     pub(crate) to_port: u16,
-    pub(crate) bytes: Bytes,
-    pub(crate) header: OptionalHeader,
+    pub bytes: Bytes,
+    pub header: OptionalHeader,
 }
 
 impl Udp {
-    pub(crate) fn new(from_port: u16, to_port: u16, bytes: Vec<u8>) -> Self {
+    pub fn new(from_port: u16, to_port: u16, bytes: Vec<u8>) -> Self {
         Self { from_port, to_port, bytes: Bytes(bytes), header: OptionalHeader::NONE }
     }
 }
@@ -61,7 +61,7 @@ impl fmt::Debug for Udp {
 }
 
 /// A payload in a form that does not depend on the type of a service.
-pub(crate) enum Portable {
+pub enum Portable {
     Answer(Id, Box<dyn Any + Send>),
     Segment(Segment),
     Udp(Udp),
@@ -69,7 +69,7 @@ pub(crate) enum Portable {
 
 impl Portable {
     /// Describes a program's packet by its readable text.
-    pub(crate) fn readable(&self) -> Option<String> {
+    pub fn readable(&self) -> Option<String> {
         let Segment { port, body, .. } = match self {
             Self::Answer(..) => return None,
             Self::Udp(Udp { bytes, .. }) => {
@@ -96,7 +96,7 @@ impl Portable {
 
 impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
     /// Returns the payload as a [`Portable`], unless only a service with these calls can take it.
-    pub(crate) fn export(&self) -> Option<Box<dyn Any>> {
+    pub fn export(&self) -> Option<Box<dyn Any>> {
         Some(Box::new(match &self.0 {
             Payload::Answer(id, answer) => Portable::Answer(*id, Box::new(answer.clone())),
             Payload::Segment(segment) => Portable::Segment(segment.clone()),
@@ -107,19 +107,19 @@ impl<Call, Answer: Any + Clone + Send> Packet<Call, Answer> {
 }
 
 impl<Call, Answer> Packet<Call, Answer> {
-    pub(crate) fn summarize(&self) -> Option<SegmentSummary> {
+    pub fn summarize(&self) -> Option<SegmentSummary> {
         let Payload::Segment(segment) = &self.0 else { return None };
         Some(segment.summarize())
     }
 
     /// Returns the response of a machine on which no process runs.
-    pub(crate) fn refuse(&self) -> Option<Self> {
+    pub fn refuse(&self) -> Option<Self> {
         let Payload::Segment(segment) = &self.0 else { return None };
         segment.refuse().map(|reset| Self(Payload::Segment(reset)))
     }
 
     /// Returns the segments with which a middlebox ends its stream: one for its receiver, and one for its sender.
-    pub(crate) fn resets(&self) -> Option<[Self; 2]> {
+    pub fn resets(&self) -> Option<[Self; 2]> {
         let Payload::Segment(segment) = &self.0 else { return None };
         let reset = |to| Segment {
             to,
@@ -140,14 +140,14 @@ impl<Call: fmt::Debug, Answer: fmt::Debug> fmt::Debug for Packet<Call, Answer> {
 /// The id of a call or a stream, unique among those that one node begins. Without the incarnation, an answer from before a
 /// crash would complete a new call.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Id {
-    pub(crate) incarnation: u32,
-    pub(crate) number: u32,
+pub struct Id {
+    pub incarnation: u32,
+    pub number: u32,
 }
 
 impl Id {
     /// Advances to the next id, and returns it.
-    pub(crate) fn advance(&mut self) -> Self {
+    pub fn advance(&mut self) -> Self {
         self.number += 1;
         *self
     }
@@ -164,7 +164,7 @@ impl fmt::Debug for Id {
 
 /// An end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Side {
+pub enum Side {
     Client,
     Server,
 }
@@ -180,15 +180,15 @@ impl Side {
 
 /// A segment of a stream.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Segment {
-    pub(crate) stream: Id,
-    pub(crate) to: Side,
-    pub(crate) port: u16,
+pub struct Segment {
+    pub stream: Id,
+    pub to: Side,
+    pub port: u16,
     /// The incarnation of the server that accepted the stream.
     pub(crate) server: u32,
     pub(crate) body: Body,
     /// Only the segments that may open a stream carry it.
-    pub(crate) header: OptionalHeader,
+    pub header: OptionalHeader,
 }
 
 impl fmt::Debug for Segment {
@@ -253,7 +253,7 @@ fn tag(bytes: &[u8]) -> &[u8] {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Body {
+pub enum Body {
     Connect,
     Accept,
     /// Bytes with their offset. No bytes are the end of the stream, which takes one offset.
@@ -280,13 +280,13 @@ impl Body {
 
 /// The offsets up to which an end has received the stream, and read it. Space beyond the default buffer counts as read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Ack {
-    pub(crate) received: u64,
+pub struct Ack {
+    pub received: u64,
     pub(crate) read: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum ResetCause {
+pub enum ResetCause {
     Refused,
     Restarted,
     Closed,
@@ -294,7 +294,7 @@ pub(crate) enum ResetCause {
 
 /// Bytes that print as escaped text.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Bytes(pub(crate) Vec<u8>);
+pub struct Bytes(pub Vec<u8>);
 
 impl fmt::Debug for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -303,7 +303,7 @@ impl fmt::Debug for Bytes {
 }
 
 /// Describes a payload for stories. Acknowledgements and probes are omitted.
-pub(crate) fn describe<Call, Answer>(
+pub fn describe<Call, Answer>(
     payload: &Payload<Call, Answer>,
     describe_call: fn(&Call) -> Option<String>,
     describe_answer: fn(&Answer) -> Option<String>,

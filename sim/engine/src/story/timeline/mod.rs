@@ -40,7 +40,7 @@ use crate::{
 pub const MAX_ITEMS: usize = 20_000;
 
 /// The width of the text story, in characters.
-pub(crate) const STORY_WIDTH: usize = 140;
+pub const STORY_WIDTH: usize = 140;
 
 /// The page's scripts, in dependency order. Each is an ES module, so that it can be checked alone.
 const SCRIPTS: [&str; 5] = [
@@ -126,15 +126,15 @@ pub(super) fn program_story<S: HasNarrator>(
 
 /// A place in a story.
 #[derive(Clone, Copy)]
-pub(crate) struct Moment {
+pub struct Moment {
     /// The time at which a run must stop to precede it, in microseconds.
-    pub(crate) at_us: u64,
+    pub at_us: u64,
     /// The node on which something happens there, or the first of several.
-    pub(crate) node: Option<u32>,
+    pub node: Option<u32>,
 }
 
 /// Returns the moment of each fault of a story of programs.
-pub(crate) fn moments_of_faults<S: HasNarrator>(
+pub fn moments_of_faults<S: HasNarrator>(
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
 ) -> Vec<Moment> {

@@ -6,6 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use sim_engine::{
+    input::{fault_table::FaultName, plan::CodeSite},
+    platform::role_site::{RECORDED_US, RoleSite},
+    record::tally::{Tally, Topic},
+    util::{random::Random, text::count},
+    world::site_state::Occasion,
+};
+
 use super::{
     author::{Author, Outline},
     draws::{deal, spread},
@@ -18,12 +26,7 @@ use super::{
 };
 use crate::{
     generate::settings::{SYNC_US, Settings, aimed_seed},
-    input::{fault_table::FaultName, plan::CodeSite},
     node::{checks::Checks, scenario::Plan},
-    platform::role_site::{RECORDED_US, RoleSite},
-    record::tally::{Tally, Topic},
-    util::{random::Random, text::count},
-    world::site_state::Occasion,
 };
 
 /// The prefix of a check of the long probe. The property that has held only with time for a backlog follows. The bulk would make
@@ -130,7 +133,6 @@ impl Settings {
     }
 
     /// Generates the run of the entire life, without faults. If it `drains`, its checks wait for a backlog.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn long_probe(&self, drains: bool, checks: &Checks) -> Plan {
         let mut plan = self.empty_plan(checks);
         let cluster = self.cluster(LIFE_SEED, checks);
@@ -149,7 +151,6 @@ impl Settings {
     }
 
     /// Generates a seed's aged run from the counters of the long probe, unless that has shown no onset.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn aged_plan(&self, seed: u64, probed: &Tally, checks: &Checks) -> Option<Plan> {
         let position = seed / AGED_SEED_INTERVAL;
         let run_seed = aimed_seed(position, AGED_ROUND);

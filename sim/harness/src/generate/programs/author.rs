@@ -11,6 +11,17 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
+use sim_engine::{
+    explore::swarm::pick,
+    input::{
+        fault_table::FaultName,
+        plan::{CodeSite, Meanwhile, SiteEffect, SiteFault},
+    },
+    platform::{role_site::RoleSite, topology::NodeId},
+    util::random::Random,
+    world::site_state::Occasion,
+};
+
 use super::{
     draws::log_uniform,
     episodes::{Episode, Trigger},
@@ -21,16 +32,8 @@ use super::{
     wakes::WakeRound,
 };
 use crate::{
-    explore::swarm::pick,
     generate::settings::Settings,
-    input::{
-        fault_table::FaultName,
-        plan::{CodeSite, Meanwhile, SiteEffect, SiteFault},
-    },
     node::{layout::Layout, task::TaskKind},
-    platform::{role_site::RoleSite, topology::NodeId},
-    util::random::Random,
-    world::site_state::Occasion,
 };
 
 /// The episodes of a run of size one, and of one whose requests the test has fixed.

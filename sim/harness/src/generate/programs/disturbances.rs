@@ -1,17 +1,18 @@
 //! The faults that take no node out of service. Consecutive seeds take turns among them, so that a short sweep has each.
 
+use sim_engine::{
+    explore::swarm::pick,
+    input::{fault::FaultKind, fault_table::FaultName},
+    platform::topology::NodeId,
+    util::random::Random,
+};
+
 use super::{
     load::SLOW_CLIENT_US,
     nemesis::Nemesis,
     style::{Load, Stalled},
 };
-use crate::{
-    explore::swarm::pick,
-    generate::settings::aimed_seed,
-    input::{fault::FaultKind, fault_table::FaultName},
-    platform::topology::NodeId,
-    util::random::Random,
-};
+use crate::generate::settings::aimed_seed;
 
 const MAX_CLOCK_JUMP_US: u64 = 100_000_000;
 

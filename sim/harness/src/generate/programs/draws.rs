@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::util::random::Random;
+use sim_engine::util::random::Random;
 
 /// Returns the card at a position of an endless series of decks. So consecutive positions get every card before one repeats.
 ///

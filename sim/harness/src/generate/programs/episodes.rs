@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use super::{nemesis::Nemesis, shape::MIN_ROUND_US};
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
     input::{
         fault::FaultKind,
@@ -12,6 +11,8 @@ use crate::{
     platform::{role_site::RoleSite, topology::NodeId},
     world::site_state::Occasion,
 };
+
+use super::{nemesis::Nemesis, shape::MIN_ROUND_US};
 
 /// The time between two actions of a burst, or two openings.
 const SPACING_US: u64 = 50_000;

@@ -1,8 +1,9 @@
 //! The families of seeds, whose runs share a boot, and so a prefix cache.
 
+use sim_engine::input::fault_table::FaultName;
+
 use crate::{
     generate::settings::Settings,
-    input::fault_table::FaultName,
     node::{checks::Checks, scenario::Plan},
 };
 

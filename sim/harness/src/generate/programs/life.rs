@@ -4,14 +4,14 @@
 
 use std::ops::Range;
 
+use sim_engine::{input::scenario::Operation, util::random::Random};
+
 use crate::{
     generate::settings::Settings,
-    input::scenario::Operation,
     node::{
         role::RoleOptions,
         scenario::{Call, Cluster},
     },
-    util::random::Random,
 };
 
 /// The seed of its requests and of its boot. No family has it, because it is no multiple of their size.
@@ -59,7 +59,6 @@ pub(super) struct Life {
 }
 
 impl Settings {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn life(&self, cluster: &Cluster) -> Life {
         let costs = &self.steering.costs;
         let budget = MIN_BUDGET.max(costs.boot);

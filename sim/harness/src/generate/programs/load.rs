@@ -1,15 +1,14 @@
 //! A load that lasts to the end of a run, and that keeps the evidence of a lost write.
 
+use sim_engine::{explore::swarm::pick, input::fault_table::FaultName, util::random::Random};
+
 use super::{shape::Shape, style::Load};
 use crate::{
-    explore::swarm::pick,
     generate::settings::Settings,
-    input::fault_table::FaultName,
     node::{
         role::RoleOptions,
         scenario::{Call, Plan},
     },
-    util::random::Random,
 };
 
 /// The numbers of requests after which keys rotate. With the lowest, most keys are written once.

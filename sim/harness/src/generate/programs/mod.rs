@@ -26,6 +26,17 @@ mod style;
 mod tasks;
 mod wakes;
 
+use sim_engine::{
+    explore::swarm::{self, pick},
+    input::{
+        fault::FaultKind, fault_table::FaultName, network::Network, plan::Meanwhile,
+        scenario::MAX_CHANGES,
+    },
+    platform::role_site::RoleSite,
+    record::tally::Tally,
+    util::random::Random,
+};
+
 pub(crate) use self::{
     aged::{BACKLOG, FIRST_AGED_SEED, is_aged_seed},
     single_faults::SingleFault,
@@ -42,21 +53,11 @@ use super::{
     faults::add_conditions,
     settings::{SYNC_US, Settings, aimed_seed},
 };
-use crate::{
-    explore::swarm::{self, pick},
-    input::{
-        fault::FaultKind, fault_table::FaultName, network::Network, plan::Meanwhile,
-        scenario::MAX_CHANGES,
-    },
-    node::{
-        checks::Checks,
-        role::RoleOptions,
-        scenario::{Cluster, MAX_FINAL_BURST, Plan},
-        task::TaskKind,
-    },
-    platform::role_site::RoleSite,
-    record::tally::Tally,
-    util::random::Random,
+use crate::node::{
+    checks::Checks,
+    role::RoleOptions,
+    scenario::{Cluster, MAX_FINAL_BURST, Plan},
+    task::TaskKind,
 };
 
 /// The share of the runs whose links lose and reorder packets.
@@ -83,7 +84,6 @@ fn is_coarse(seed: u64) -> bool {
 
 impl Settings {
     /// Generates one run of a seed of programs. `earlier` has the counters of the seed's earlier runs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn program_plan(
         &self,
         seed: u64,
@@ -110,7 +110,6 @@ impl Settings {
     }
 
     /// Generates the load, the platform and the faults of a run with an outline.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn complete_plan(
         &self,
         seed: u64,

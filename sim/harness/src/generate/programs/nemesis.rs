@@ -2,17 +2,20 @@
 
 use std::ops::Range;
 
-use super::{draws::shuffle, shape::Shape, style::Style};
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
-    generate::{settings::Settings, steering::Outage},
     input::{
         fault::FaultKind, fault_table::FaultName, plan::PlannedFault,
         scenario::ScheduledAdminOperation,
     },
-    node::{layout::Layout, membership::AdminStep},
     platform::topology::NodeId,
     util::random::Random,
+};
+
+use super::{draws::shuffle, shape::Shape, style::Style};
+use crate::{
+    generate::{settings::Settings, steering::Outage},
+    node::{layout::Layout, membership::AdminStep},
 };
 
 /// The downtime of a restart, in microseconds.

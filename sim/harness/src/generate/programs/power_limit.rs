@@ -1,15 +1,16 @@
 //! The limit on the nodes that may lose power in one run. The others are only killed.
 
-use crate::{
+use sim_engine::{
     input::{
         fault::FaultKind,
         fault_table::FaultName,
         plan::{Meanwhile, PlannedFault, SiteEffect},
     },
-    node::scenario::Plan,
     platform::topology::NodeId,
     util::random::Random,
 };
+
+use crate::node::scenario::Plan;
 
 /// Draws the nodes that may lose power, and spares all others.
 pub(super) fn enforce(plan: &mut Plan, max_nodes: u32) {
@@ -20,7 +21,7 @@ pub(super) fn enforce(plan: &mut Plan, max_nodes: u32) {
     }
 
     plan.extension.cut_off_is_down = false;
-    for PlannedFault { at_us, for_us, kind } in std::mem::take(&mut plan.extension.faults) {
+    for PlannedFault { at_us, for_us, kind, .. } in std::mem::take(&mut plan.extension.faults) {
         let kinds = restrict(kind, &allowed).into_iter().flatten();
         plan.extension.faults.extend(kinds.map(|kind| PlannedFault::new(at_us, for_us, kind)));
     }

@@ -1,14 +1,14 @@
 //! The runs that precede a sweep, and measure the programs.
 
+use sim_engine::record::tally::Tally;
+
 use crate::{
     generate::settings::{SYNC_US, Settings},
     node::{checks::Checks, scenario::Plan},
-    record::tally::Tally,
 };
 
 impl Settings {
     /// Generates the run without load or faults that shows whether programs start, and how long that takes.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn rehearsal(&self, checks: &Checks) -> Plan {
         let mut plan = Self { warm_up_ms: 0, ..self.clone() }.empty_plan(checks);
         plan.cluster.is_rehearsal = true;
@@ -22,7 +22,6 @@ impl Settings {
     }
 
     /// Generates the run that measures the costs, the sites and the recovery of the cluster.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn probe(&self, checks: &Checks) -> Plan {
         let mut plan = self.empty_plan(checks);
         plan.cluster.is_probe = true;

@@ -4,13 +4,14 @@
 
 use std::ops::Range;
 
-use super::nemesis::{Nemesis, RESTART_US, draw_bystanders};
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
-    generate::steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
     input::{fault::FaultKind, fault_table::FaultName, plan::PlannedFault},
     platform::topology::NodeId,
 };
+
+use super::nemesis::{Nemesis, RESTART_US, draw_bystanders};
+use crate::generate::steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure};
 
 const LASTING: [Outage; 5] = [PowerFailure, Kill, Partition, Partition, Pause];
 

@@ -2,14 +2,13 @@
 
 use std::ops::{Range, RangeInclusive};
 
+use sim_engine::{explore::swarm::pick, input::fault_table::FaultName, util::random::Random};
+
 use super::{
     draws::log_uniform,
     style::{Load, Style},
 };
-use crate::{
-    explore::swarm::pick, generate::settings::Settings, input::fault_table::FaultName,
-    util::random::Random,
-};
+use crate::generate::settings::Settings;
 
 /// The least length of a round, in microseconds. Even a server that restarts at once has timers of about this length.
 pub(super) const MIN_ROUND_US: u64 = 500_000;

@@ -9,6 +9,15 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use sim_engine::{
+    input::{
+        network::{Link, Network},
+        plan::CodeSite,
+    },
+    platform::{role_site::RoleSite, topology::NodeId},
+    util::random::Random,
+};
+
 use super::{
     ending,
     load::{self, FAST_LATENCY_US},
@@ -22,18 +31,12 @@ use crate::{
         settings::{SYNC_US, Settings, aimed_seed},
         steering::Outage,
     },
-    input::{
-        network::{Link, Network},
-        plan::CodeSite,
-    },
     node::{
         checks::Checks,
         layout::Layout,
         role::{Purpose, RoleOptions},
         scenario::Plan,
     },
-    platform::{role_site::RoleSite, topology::NodeId},
-    util::random::Random,
 };
 
 /// The ways to restart a service, of which it gets the first that the test allows. After a kill its clients get errors at once,
@@ -116,7 +119,6 @@ impl Settings {
     }
 
     /// Generates a run of a seed that has only this fault.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(crate) fn single_fault_plan(
         &self,
         fault: SingleFault,

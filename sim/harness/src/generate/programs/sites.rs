@@ -11,23 +11,23 @@ use std::{
     mem::discriminant,
 };
 
-use super::{
-    draws::{deal, spread},
-    nemesis::applies,
-};
-use crate::{
+use sim_engine::{
     explore::swarm::pick,
-    generate::settings::Settings,
     input::{
         fault_table::FaultName,
         plan::{CodeSite, SiteEffect},
     },
-    node::layout::Layout,
     platform::role_site::RoleSite,
     record::costs::Costs,
     util::random::Random,
     world::site_state::Occasion,
 };
+
+use super::{
+    draws::{deal, spread},
+    nemesis::applies,
+};
+use crate::{generate::settings::Settings, node::layout::Layout};
 
 /// Returns the effects that suit a kind of site, with their weights. Only a crash can come between two file operations.
 fn effects(site: CodeSite) -> &'static [(SiteEffect, usize)] {

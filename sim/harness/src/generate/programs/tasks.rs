@@ -2,18 +2,21 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use sim_engine::{
+    explore::swarm::pick,
+    input::scenario::{MAX_CHANGES, ScheduledAdminOperation},
+    util::random::Random,
+};
+
 use super::draws::{log_uniform, shuffle};
 use crate::{
-    explore::swarm::pick,
     generate::settings::Settings,
-    input::scenario::{MAX_CHANGES, ScheduledAdminOperation},
     node::{
         checks::micros,
         membership::AdminStep,
         scenario::Plan,
         task::{Task, TaskKind, TestStage},
     },
-    util::random::Random,
 };
 
 /// The maximum number of starts of an action that sets no interval.

@@ -5,21 +5,22 @@
 
 use std::ops::Range;
 
+use sim_engine::{
+    explore::swarm::pick, platform::topology::NodeId, util::random::Random,
+    world::site_state::Occasion,
+};
+
 use super::{
     draws::deal,
     nemesis::{Nemesis, RESTART_US},
     style::Style,
 };
 use crate::{
-    explore::swarm::pick,
     generate::{
         settings::Settings,
         steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
     },
     node::layout::Layout,
-    platform::topology::NodeId,
-    util::random::Random,
-    world::site_state::Occasion,
 };
 
 /// Only a kill closes a node's connections at once, so that its peers notice it within the wake.

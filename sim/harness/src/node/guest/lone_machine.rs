@@ -2,15 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{machine::Machine, node::Stack};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     disk::volume::{Volume, VolumeOptions},
     input::date::{self, Date},
-    node::{
-        checks::micros,
-        context::{Context, Effects},
-    },
     platform::{
         limits::MAX_EFFECTS,
         site::Site,
@@ -18,6 +13,12 @@ use crate::{
         topology::{NodeId, RoleSize, Topology},
     },
     util::random::derive_seed,
+};
+
+use super::{machine::Machine, node::Stack};
+use crate::node::{
+    checks::micros,
+    context::{Context, Effects},
 };
 
 /// The least and the greatest latency of an fsync, in microseconds.

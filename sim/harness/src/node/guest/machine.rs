@@ -4,21 +4,12 @@ use std::{
     any::Any, fmt::Display, io::IsTerminal as _, ops::Range, rc::Rc, sync::Arc, time::Duration,
 };
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::network::Network;
-use crate::{
+use sim_engine::{
     disk::volume::Volume,
     events::{annotation::Annotation, log::is_detailed},
     input::{
         date,
         plan::{CodeSite, ThreadSites},
-    },
-    node::{
-        checks::micros,
-        context::{Context, GuestEffects, RequestId},
-        link::{Command, FinalGap, ProcessLink},
-        task::{Instruction, TaskId},
     },
     platform::{
         exports::Exports,
@@ -36,6 +27,15 @@ use crate::{
         text::{one_line, print_stderr},
         words::{constant_words, has_digit},
     },
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::network::Network;
+use crate::node::{
+    checks::micros,
+    context::{Context, GuestEffects, RequestId},
+    link::{Command, FinalGap, ProcessLink},
+    task::{Instruction, TaskId},
 };
 
 /// The maximum number of lines that one step adds to a story.
@@ -65,7 +65,7 @@ impl Machine<'_> {
     /// Returns each role's name and hosts.
     pub fn roles(&self) -> Vec<(String, Range<NodeId>)> {
         let topology = &self.context.site.topology;
-        let describe = |(index, role): (usize, &crate::platform::topology::RoleSize)| {
+        let describe = |(index, role): (usize, &sim_engine::platform::topology::RoleSize)| {
             (role.name.clone(), topology.hosts(index))
         };
         topology.0.iter().enumerate().map(describe).collect()

@@ -5,19 +5,7 @@ mod machine;
 mod network;
 mod node;
 
-pub use self::{
-    lone_machine::LoneMachine,
-    machine::Machine,
-    network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
-    node::{Guest, Hosted},
-};
-pub use super::{
-    checks::own_property,
-    link::FinalGap,
-    role::ProgramTraits,
-    task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
-};
-pub use crate::{
+pub use sim_engine::{
     disk::{
         base::{BaseInode, BaseTree},
         inode::Inode,
@@ -42,10 +30,23 @@ pub use crate::{
     },
 };
 
+pub use self::{
+    lone_machine::LoneMachine,
+    machine::Machine,
+    network::{Datagram, Listener, Network, Stream, StreamState, UdpSocket},
+    node::{Guest, Hosted},
+};
+pub use super::{
+    checks::own_property,
+    link::FinalGap,
+    role::ProgramTraits,
+    task::{Duties, Instruction, Task, TaskId, TaskKind, TestStage, Vocabulary},
+};
+
 /// The property of a mistake in the test, which is reported without shrinking.
 pub const CONFIGURATION: &str = super::checks::CONFIGURATION;
 /// The property of a node that exceeds a limit.
-pub const RUNAWAY: &str = crate::run::RUNAWAY;
+pub const RUNAWAY: &str = sim_engine::run::RUNAWAY;
 
 /// The property of a program that exits by itself.
-pub const EXIT: &str = crate::run::EXIT;
+pub const EXIT: &str = sim_engine::run::EXIT;

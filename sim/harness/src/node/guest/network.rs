@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use crate::platform::{
+use sim_engine::platform::{
     tcp::{
         connection::{Connection, Phase, StreamError},
         datagrams::UdpPort,

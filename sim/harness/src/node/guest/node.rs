@@ -2,15 +2,9 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use super::{machine::Machine, network::Network};
-use crate::{
+use sim_engine::{
     check::{spec::Spec, violation::Violation},
     input::plan::Conditions,
-    node::{
-        context::{Context, RequestId},
-        interface::{Input, Io, Kernel, Node},
-        timers::Timers,
-    },
     platform::{
         kernel::{Signal, Usage},
         tcp::{
@@ -21,6 +15,13 @@ use crate::{
         },
         topology::NodeId,
     },
+};
+
+use super::{machine::Machine, network::Network};
+use crate::node::{
+    context::{Context, RequestId},
+    interface::{Input, Io, Kernel, Node},
+    timers::Timers,
 };
 
 /// Code that runs on a simulated machine, and never waits.

@@ -2,19 +2,17 @@
 
 use std::{fmt, marker::PhantomData, ops::Deref, rc::Rc, sync::Arc, time::Duration};
 
+use sim_engine::{record::history::Outcome, workload::Workload};
+
 use super::{
     host::{Host, HostResult, Task, role_of_program},
     interface::{Env, Refusal, current_link},
 };
-use crate::{
-    node::{
-        boxed_spec::{BoxedRequest, BoxedValue},
-        context::RequestId,
-        link::{Command, ProcessLink},
-        role::{Purpose, RoleOptions},
-    },
-    record::history::Outcome,
-    workload::Workload,
+use crate::node::{
+    boxed_spec::{BoxedRequest, BoxedValue},
+    context::RequestId,
+    link::{Command, ProcessLink},
+    role::{Purpose, RoleOptions},
 };
 
 /// The name of the clients' role.

@@ -2,21 +2,22 @@
 
 use std::{fmt, ops::Deref, rc::Rc, sync::Arc, time::Duration};
 
+use sim_engine::{
+    input::fault::FaultKind,
+    platform::{site::ConfigValue, topology::NodeId},
+    record::history::Outcome,
+};
+
 use super::{
     host::{Host, HostResult, Task, role_of_program},
     interface::{Env, current_link},
 };
-use crate::{
-    input::fault::FaultKind,
-    node::{
-        boxed_spec::BoxedRequest,
-        interface::{Node, Request, Response},
-        link::{AdminTask, Command, ProcessLink, Slot},
-        role::{Purpose, RoleOptions},
-        view::Nodes,
-    },
-    platform::{site::ConfigValue, topology::NodeId},
-    record::history::Outcome,
+use crate::node::{
+    boxed_spec::BoxedRequest,
+    interface::{Node, Request, Response},
+    link::{AdminTask, Command, ProcessLink, Slot},
+    role::{Purpose, RoleOptions},
+    view::Nodes,
 };
 
 /// The name of the role that takes the administrative steps.

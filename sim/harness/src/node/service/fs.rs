@@ -15,13 +15,12 @@ use std::{
     time::Duration,
 };
 
+use sim_engine::platform::fs::{self as blocking, FileType, Metadata};
 use tokio::{
     io::{AsyncRead, AsyncSeek, AsyncWrite, ReadBuf},
     task::{coop::poll_proceed, yield_now},
     time::sleep,
 };
-
-use crate::platform::fs::{self as blocking, FileType, Metadata};
 
 /// The interval at which a stalled fsync polls its disk.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -2,20 +2,21 @@
 
 use std::{any::TypeId, error::Error, pin::Pin, sync::Arc};
 
+use sim_engine::{
+    check::violation::Violation,
+    platform::{site::Config, topology::NodeId},
+    world::INVARIANT,
+};
+
 use super::{
     executor::abort,
     interface::{Env, Refusal, Service, current_link},
     node::Async,
 };
-use crate::{
-    check::violation::Violation,
-    node::{
-        boxed_node::{BoxedMessage, NodeType},
-        interface::Node,
-        role::{Purpose, RoleOptions},
-    },
-    platform::{site::Config, topology::NodeId},
-    world::INVARIANT,
+use crate::node::{
+    boxed_node::{BoxedMessage, NodeType},
+    interface::Node,
+    role::{Purpose, RoleOptions},
 };
 
 /// The result of a host's, a client's or a script's function, so that `?` works on any error.

@@ -18,13 +18,13 @@ use hyper_util::{
     server::conn::auto::Builder,
     service::TowerToHyperService,
 };
+use sim_engine::platform::tcp::sockets::Sockets;
 use tower_service::Service as TowerService;
 
 use super::{
     interface::{Env, Service},
     stream::{Listener, Stream},
 };
-use crate::platform::tcp::sockets::Sockets;
 
 /// The port of a URI that names none.
 const DEFAULT_PORT: u16 = 80;

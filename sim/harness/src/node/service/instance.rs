@@ -6,21 +6,10 @@ use std::{
 
 use derive_where::derive_where;
 use rustc_hash::FxHashSet;
-use tokio::sync::SetOnce;
-
-use super::{
-    executor::Executor,
-    interface::{Boot, Effect, Env, PayloadOf, Refusal, Service, current_link},
-};
-use crate::{
+use sim_engine::{
     check::{spec::Spec, violation::Violation},
     explore::sweep::DETERMINISM,
     input::plan::Conditions,
-    node::{
-        checks::micros,
-        context::{Context, RequestId},
-        interface::{Input, Node},
-    },
     platform::{
         kernel::{Clocks, TimerLengths, Usage},
         tcp::{
@@ -30,6 +19,17 @@ use crate::{
         topology::NodeId,
     },
     util::panics::catch_quietly,
+};
+use tokio::sync::SetOnce;
+
+use super::{
+    executor::Executor,
+    interface::{Boot, Effect, Env, PayloadOf, Refusal, Service, current_link},
+};
+use crate::node::{
+    checks::micros,
+    context::{Context, RequestId},
+    interface::{Input, Node},
 };
 
 /// Spawns a task. It takes a box, so that tokio's task machinery is compiled here, and not for each future of each service.

@@ -13,20 +13,9 @@ use std::{
 };
 
 use derive_where::derive_where;
-use tokio::sync::oneshot;
-
-use super::{
-    executor::abort,
-    stream::{Listener, Stream},
-};
-use crate::{
+use sim_engine::{
     check::{spec::Spec, violation::Violation},
     disk::volume::Volume,
-    node::{
-        context::{Context, RequestId},
-        interface::{Io, Node},
-        link::ProcessLink,
-    },
     platform::{
         kernel::Platform,
         limits::{sampled_weight, too_many_effects},
@@ -38,6 +27,17 @@ use crate::{
         topology::NodeId,
     },
     util::random::Random,
+};
+use tokio::sync::oneshot;
+
+use super::{
+    executor::abort,
+    stream::{Listener, Stream},
+};
+use crate::node::{
+    context::{Context, RequestId},
+    interface::{Io, Node},
+    link::ProcessLink,
 };
 
 /// One node of an async system under test. It runs on a tokio runtime of its own, and its futures need not be `Send`.

@@ -43,6 +43,8 @@ mod node;
 mod replay;
 mod stream;
 
+pub use sim_engine::platform::tcp::packet::Packet;
+
 #[cfg(feature = "hyper")]
 pub use self::http::Connector;
 #[cfg(feature = "model")]
@@ -55,4 +57,3 @@ pub use self::{
     node::Async,
     stream::{Listener, Stream},
 };
-pub use crate::platform::tcp::packet::Packet;

@@ -2,7 +2,7 @@
 
 use std::{panic::resume_unwind, time::Duration};
 
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     platform::{
         kernel::{Platform, TimerLengths},

@@ -2,26 +2,25 @@
 
 use std::time::Duration;
 
+use sim_engine::platform::{
+    kernel::Signal,
+    tcp::{
+        loopback::Loopback,
+        packet::{self, Packet, Payload, Portable},
+    },
+    topology::NodeId,
+};
+
 use super::{
     executor::check_build,
     instance::{Event, Instance, Step},
     interface::{Boot, Effect, Env, Service, current_link},
 };
-use crate::{
-    node::{
-        boxed_node::BoxedMessage,
-        interface::{Input, Io, Kernel, Node},
-        timers::Timers,
-        view::Nodes,
-    },
-    platform::{
-        kernel::Signal,
-        tcp::{
-            loopback::Loopback,
-            packet::{self, Packet, Payload, Portable},
-        },
-        topology::NodeId,
-    },
+use crate::node::{
+    boxed_node::BoxedMessage,
+    interface::{Input, Io, Kernel, Node},
+    timers::Timers,
+    view::Nodes,
 };
 
 /// The [`Node`] that runs the service `S`, for [`Sim`](crate::Sim).

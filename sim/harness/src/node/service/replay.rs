@@ -11,17 +11,9 @@ use std::{
 
 use derive_where::derive_where;
 use rustc_hash::FxHashMap;
-use xxhash_rust::xxh3::Xxh3Default;
-
-use super::{
-    executor::check_build,
-    instance::{Event, Instance, Step},
-    interface::{Boot, Effect, Service},
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     explore::determinism::{CAUSES, DETERMINISM},
-    node::interface::{Input, Io, Kernel, Node},
     platform::{
         kernel::Usage,
         tcp::packet::{self, Packet, Payload},
@@ -29,6 +21,14 @@ use crate::{
     },
     run::RUNAWAY,
 };
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::{
+    executor::check_build,
+    instance::{Event, Instance, Step},
+    interface::{Boot, Effect, Service},
+};
+use crate::node::interface::{Input, Io, Kernel, Node};
 
 /// The maximum number of inputs in the history of a process.
 const MAX_HISTORY: usize = 1_000;

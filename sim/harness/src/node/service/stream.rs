@@ -8,17 +8,16 @@ use std::{
     task::{Context, Poll, Waker, ready},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    task::coop::poll_proceed,
-};
-
-use crate::platform::{
+use sim_engine::platform::{
     tcp::{
         connection::{Connection, Phase, StreamError},
         sockets::{Backlog, SocketTable, Sockets, StreamKey},
     },
     topology::NodeId,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    task::coop::poll_proceed,
 };
 
 /// A reliable, ordered byte stream between two nodes: the counterpart of `tokio::net::TcpStream`.

@@ -4,14 +4,15 @@
 
 use std::ops::Range;
 
-use super::{Director, NodeRun};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
-    node::scenario::Call,
     record::history::{AUDITOR, Outcome},
     run::{LIVENESS, clients::NO_ANSWER},
     util::text::length,
 };
+
+use super::{Director, NodeRun};
+use crate::node::scenario::Call;
 
 /// The number of bursts in a row that must each lose a request. A late failover may lose one.
 const ATTEMPTS: u32 = 2;

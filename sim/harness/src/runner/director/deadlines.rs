@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use sim_engine::{check::violation::Violation, run::LIVENESS, util::text::length};
+
 use super::{CurrentStep, Director, NodeRun};
 use crate::{
-    check::violation::Violation,
     node::{checks::micros, role::Purpose},
-    run::LIVENESS,
-    util::text::length,
     verdict::properties::SCRIPT,
 };
 

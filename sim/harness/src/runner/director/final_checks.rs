@@ -2,14 +2,14 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+use sim_engine::{check::violation::Violation, record::tally::Tally};
+
 use super::{Director, NodeRun, burst::Burst, tasks::Assignment};
 use crate::{
-    check::violation::Violation,
     node::{
         checks::CONFIGURATION,
         task::{TaskKind, TestStage},
     },
-    record::tally::Tally,
     verdict::{check_input::CheckInput, properties::check_history},
 };
 

@@ -15,10 +15,18 @@ use std::{
     time::Duration,
 };
 
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::log::StoryEvent,
     input::{fault::FaultKind, scenario::ScheduledAdminOperation},
+    platform::topology::NodeId,
+    record::{cpu_time::Phase, fault_log::FaultLog, history::Outcome, tally::Topic},
+    run::{RUNAWAY, Run},
+    util::text::one_line,
+    world::MISUSE,
+};
+
+use crate::{
     node::{
         adapter::{Adapter, Timer, running_nodes},
         boxed_spec::{BoxedRequest, BoxedValue},
@@ -31,12 +39,7 @@ use crate::{
         shared::Shared,
         view::Nodes,
     },
-    platform::topology::NodeId,
-    record::{cpu_time::Phase, fault_log::FaultLog, history::Outcome, tally::Topic},
-    run::{RUNAWAY, Run},
-    util::text::one_line,
     verdict::properties::SCRIPT,
-    world::MISUSE,
 };
 
 /// The prefix under which a tally counts the administrative steps that have ended.

@@ -11,15 +11,16 @@ use std::{
     time::Duration,
 };
 
-use super::{Director, NodeRun, tasks::Assignment};
-use crate::{
+use sim_engine::{
     input::fault::FaultKind,
-    node::{checks::micros, scenario::Call, task::TaskKind},
     platform::{role_site::record_wakes, topology::NodeId},
     record::{costs::Costs, tally::Topic},
     util::random::Random,
     world::site_state::Occasion,
 };
+
+use super::{Director, NodeRun, tasks::Assignment};
+use crate::node::{checks::micros, scenario::Call, task::TaskKind};
 
 /// The counter in which the run reports its longest recovery.
 pub(crate) const RECOVERY_US: &str = "recovery, in microseconds";

@@ -2,17 +2,17 @@
 //!
 //! Requests wait for its end. A fault that is due before then is skipped, so a job that fails is a mistake in the test.
 
+use sim_engine::{
+    check::violation::Violation, explore::swarm::pick, record::tally::Topic, util::random::Random,
+};
+
 use super::{Director, NodeRun, START_UP_US};
 use crate::{
-    check::violation::Violation,
-    explore::swarm::pick,
     node::{
         checks::CONFIGURATION,
         role::Purpose,
         task::{TaskKind, TestStage},
     },
-    record::tally::Topic,
-    util::random::Random,
     verdict::{escapes::NOT_CHECKED, outcomes},
 };
 

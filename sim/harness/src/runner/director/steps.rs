@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, log_line, wake};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     input::scenario::{AdminOperation as _, ScheduledAdminOperation},
-    node::{link::AdminTask, membership::AdminStep, role::Purpose},
     platform::site::ConfigValue,
     record::omission::{AFTER_HEALING, NOT_PERMITTED},
-    verdict::properties::SCRIPT,
     world::MISUSE,
+};
+
+use super::{ADMIN_STEP, CurrentStep, Director, NodeRun, log_line, wake};
+use crate::{
+    node::{link::AdminTask, membership::AdminStep, role::Purpose},
+    verdict::properties::SCRIPT,
 };
 
 /// The time limit for one attempt at an administrative step, as a multiple of the client timeout.

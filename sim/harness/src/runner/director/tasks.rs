@@ -5,19 +5,22 @@ use std::{
     time::Duration,
 };
 
+use sim_engine::{
+    check::violation::Violation,
+    platform::topology::NodeId,
+    record::omission::NODE_DOWN,
+    story::{COMMAND, COMMAND_RESULT},
+    world::site_state::Occasion,
+};
+
 use super::{Director, NodeRun, log_line, wake};
 use crate::{
-    check::violation::Violation,
     node::{
         checks::{CONFIGURATION, own_property},
         membership::AdminStep,
         task::{Instruction, Task, TaskId, TaskKind},
     },
-    platform::topology::NodeId,
-    record::omission::NODE_DOWN,
-    story::{COMMAND, COMMAND_RESULT},
     verdict::{escapes::NOT_CHECKED, outcomes},
-    world::site_state::Occasion,
 };
 
 /// The maximum number of tasks that run on a node at once.

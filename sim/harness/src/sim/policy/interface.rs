@@ -2,15 +2,18 @@
 
 use std::path::Path;
 
-use crate::{
+use sim_engine::{
     explore::{
         shard::run::ShardRun,
         shrink::ShrinkResult,
         sweep::{Sweep, SweepState},
     },
-    node::{adapter::Adapter, scenario::Plan},
     record::tally::{Tally, Topic},
     run::Verdict,
+};
+
+use crate::{
+    node::{adapter::Adapter, scenario::Plan},
     runner::Runner,
     sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation},
     verdict::{

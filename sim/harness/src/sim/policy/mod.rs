@@ -8,7 +8,6 @@ use self::{interface::Policy, programs::ProgramPolicy, rust::RustPolicy};
 use super::simulation::Simulation;
 
 impl Simulation {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn policy(&self) -> Box<dyn Policy + '_> {
         if self.checks.has_programs() {
             Box::new(ProgramPolicy { sim: self })

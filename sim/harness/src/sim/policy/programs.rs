@@ -6,8 +6,7 @@ use std::{
     sync::{Mutex, OnceLock},
 };
 
-use super::interface::{Policy, combine};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     events::log::without_detail,
     explore::{
@@ -16,8 +15,6 @@ use crate::{
         shrink::{ShrinkResult, is_same_failure},
         sweep::{Failed, RERUN_INTERVAL, Reruns, Sweep, SweepState},
     },
-    generate::programs::{BACKLOG, SingleFault, is_aged_seed},
-    node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
     platform::{
         prefix_cache::CacheScope,
         role_site::{self, RoleSite},
@@ -30,6 +27,19 @@ use crate::{
         wait_loops::WaitLoops,
     },
     run::{EXIT, Verdict},
+    story::timeline,
+    util::{
+        interrupt,
+        panics::quiet_this_thread,
+        text::{one_line, truncated},
+    },
+    workload::LINEARIZABILITY,
+};
+
+use super::interface::{Policy, combine};
+use crate::{
+    generate::programs::{BACKLOG, SingleFault, is_aged_seed},
+    node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
     runner::{
         Runner,
         director::probe::{LATENCY_US, RECOVERY_US},
@@ -40,18 +50,11 @@ use crate::{
         simulation::Simulation,
         summary::{AGED_RUN, AIMED_RUN, FURTHER_SINGLE_FAULT_RUN, SINGLE_FAULT_RUN},
     },
-    story::timeline,
-    util::{
-        interrupt,
-        panics::quiet_this_thread,
-        text::{one_line, truncated},
-    },
     verdict::{
         drift,
         escapes::NOT_CHECKED,
         failure::{self, Failure},
     },
-    workload::LINEARIZABILITY,
 };
 
 /// The multiple of milliseconds to which a measured warm-up is rounded up.
@@ -65,7 +68,6 @@ pub(super) struct ProgramPolicy<'a> {
 
 impl Policy for ProgramPolicy<'_> {
     /// Starts the programs once without faults, so that a mistake in the options gets a quick error. Then measures their recovery.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
         let mut sim = self.sim.clone();
         sim.checks.cpu_time = CpuLedger::default();
@@ -99,7 +101,6 @@ impl Policy for ProgramPolicy<'_> {
         Ok(sim)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn plan(&self, seed: u64, round: u32) -> Plan {
         self.plan_after(seed, round, &Tally::default())
     }
@@ -108,7 +109,6 @@ impl Policy for ProgramPolicy<'_> {
         1
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn sweep(
         &self,
         runner: &Runner,
@@ -150,7 +150,6 @@ impl Policy for ProgramPolicy<'_> {
         Ok(state)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn failing_plan(&self, runner: &Runner, seed: u64) -> Plan {
         let failed = || runner.failed_runs().take_plan(seed);
         failed().unwrap_or_else(|| {
@@ -160,7 +159,6 @@ impl Policy for ProgramPolicy<'_> {
     }
 
     /// Shrinks with the prefix cache, and again without it if a cold start does not confirm the result.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn shrink(&self, runner: &Runner, plan: &Plan) -> Option<ShrinkResult<Plan>> {
         let run_cached = |plan: &Plan| runner.run_cached(plan, None, CacheScope::EntireRun);
         let is_confirmed = |shrunk: &ShrinkResult<Plan>| {
@@ -177,7 +175,6 @@ impl Policy for ProgramPolicy<'_> {
     }
 
     /// Also records the run in the file, so that a later replay can report how it differs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn replay_saved(
         &self,
         runner: &Runner,
@@ -200,7 +197,6 @@ impl Policy for ProgramPolicy<'_> {
 
 impl ProgramPolicy<'_> {
     /// Runs the seed at an `offset` of a sweep. If it fails, only its last run is repeated. The sweep's first run sets `first_hash`.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_seed(
         &self,
         runner: &Runner,
@@ -261,7 +257,6 @@ impl ProgramPolicy<'_> {
     }
 
     /// Runs a plan from a cold start, and keeps its report for the sweep's page, if there is one.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_sample(&self, runner: &Runner, seed: u64, plan: &Plan) -> Verdict<Adapter> {
         quiet_this_thread();
         let has_page = self.sim.sweep_page.is_some();
@@ -277,7 +272,6 @@ impl ProgramPolicy<'_> {
 
     /// Repeats the first run of a seed, which has passed, and returns the failure if the two differ. Its `hash` is unknown
     /// if an earlier process has run it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn repeat_first_run(&self, runner: &Runner, seed: u64, hash: Option<u64>) -> Option<Failed> {
         let plan = self.plan(seed, 0);
         let rerun = |keep_text| {
@@ -297,7 +291,6 @@ impl ProgramPolicy<'_> {
     }
 
     /// Generates a run of a seed. `earlier` has the counters of the seed's earlier runs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn plan_after(&self, seed: u64, round: u32, earlier: &Tally) -> Plan {
         let Simulation { settings, checks, .. } = self.sim;
         match self.single_fault(seed, round) {
@@ -307,7 +300,6 @@ impl ProgramPolicy<'_> {
     }
 
     /// Runs the long probe, and returns its counters, or the plan that fails.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_long_probe(&self, runner: &Runner) -> Result<Tally, Box<Plan>> {
         quiet_this_thread();
         let plan = |drains| self.sim.settings.long_probe(drains, &self.sim.checks);
@@ -334,7 +326,6 @@ impl ProgramPolicy<'_> {
     }
 
     /// Generates the aged run of a seed, if the cluster has periodic work. If the long probe fails, that is the run.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn aged_plan(&self, runner: &Runner, seed: u64, counters: &mut Tally) -> Option<Plan> {
         let Simulation { settings, checks, .. } = self.sim;
         let probed = match runner.long_probe.get_or_init(|| self.run_long_probe(runner)) {
@@ -379,7 +370,6 @@ impl ProgramPolicy<'_> {
     }
 
     /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
         // The seed of `doctor` has other runs in a sweep.
         let subject = if self.sim.settings.is_fault_free {

@@ -2,19 +2,22 @@
 
 use std::path::Path;
 
-use super::interface::{Policy, combine};
-use crate::{
+use sim_engine::{
     explore::{
         offsets::Offsets,
         shard::run::ShardRun,
         shrink::ShrinkResult,
         sweep::{FIRST_RERUNS, Failed, Reruns, SeedRun, Sweep, SweepState, add_later_pass},
     },
-    generate::aimed_run,
     input::fault_table::FaultName,
-    node::{adapter::Adapter, scenario::Plan},
     record::tally::Topic,
     run::Verdict,
+};
+
+use super::interface::{Policy, combine};
+use crate::{
+    generate::aimed_run,
+    node::{adapter::Adapter, scenario::Plan},
     runner::Runner,
     sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation, summary::AIMED_RUN},
     verdict::{
@@ -41,12 +44,10 @@ pub(super) struct RustPolicy<'a> {
 }
 
 impl Policy for RustPolicy<'_> {
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
         Ok(self.sim.clone())
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn plan(&self, seed: u64, round: u32) -> Plan {
         self.sim.settings.plan(seed, round, &self.sim.checks)
     }
@@ -57,7 +58,6 @@ impl Policy for RustPolicy<'_> {
         if self.sim.time_limit.is_some() { 1 } else { 2 }
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn sweep(
         &self,
         runner: &Runner,
@@ -97,7 +97,6 @@ impl Policy for RustPolicy<'_> {
         Ok(state)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn failing_plan(&self, runner: &Runner, seed: u64) -> Plan {
         let first = self.plan(seed, 0);
         if runner.run(first.clone(), Some(seed), false).violation.is_none()
@@ -110,12 +109,10 @@ impl Policy for RustPolicy<'_> {
         first
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn shrink(&self, runner: &Runner, plan: &Plan) -> Option<ShrinkResult<Plan>> {
         self.sim.shrink(runner, plan, |_| None)
     }
 
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn replay_saved(
         &self,
         runner: &Runner,
@@ -137,7 +134,6 @@ impl Policy for RustPolicy<'_> {
 
 impl RustPolicy<'_> {
     /// Runs the first run of a seed, and its aimed runs if the sweep has one pass.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_first(&self, runner: &Runner, seed: u64, keep_text: bool) -> Verdict<Adapter> {
         let mut first = runner.run(self.plan(seed, 0), Some(seed), keep_text);
         escapes::count_thread_io(&mut first.tally);
@@ -150,7 +146,6 @@ impl RustPolicy<'_> {
     }
 
     /// Runs the aimed runs of a seed until one fails.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn run_aimed(&self, runner: &Runner, seed: u64, keep_text: bool) -> AimedRuns {
         let mut round = 0;
         let mut last_plan = None;
@@ -181,7 +176,6 @@ impl RustPolicy<'_> {
     }
 
     /// For some seeds, returns a run in which an outage outlasts the timers of the seed's `earlier` runs.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn long_plan(&self, seed: u64, round: u32, earlier: &Verdict<Adapter>) -> Option<Plan> {
         if !self.sim.settings.allows(FaultName::LongOutage) {
             return None;

@@ -6,6 +6,16 @@ mod tables;
 
 use std::{fs, path::Path};
 
+use sim_engine::{
+    record::tally::Topic,
+    story::timeline,
+    util::{
+        conclusion::Conclusion,
+        markup::{element, element_with_code, escaped},
+        text::{count, print_stderr},
+    },
+};
+
 use super::{
     arguments::{Command, Invocation},
     outcome::Interruption,
@@ -14,14 +24,7 @@ use super::{
 };
 use crate::{
     node::adapter::Adapter,
-    record::tally::Topic,
     runner::Runner,
-    story::timeline,
-    util::{
-        conclusion::Conclusion,
-        markup::{element, element_with_code, escaped},
-        text::{count, print_stderr},
-    },
     verdict::failure::{self, Failure, invalid},
 };
 
@@ -58,7 +61,6 @@ impl Simulation {
     }
 
     /// Writes the page, if the sweep gets one. The verdict stands even if that fails.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn write_page(&self, runner: &Runner, summary: &Summary, failure: Option<&Failure>) {
         let Some(path) = &self.sweep_page else { return };
         let failures =
@@ -71,7 +73,6 @@ impl Simulation {
     }
 
     /// Like [`write_page`](Self::write_page), for a sweep that has neither passed nor failed.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     pub(super) fn write_interrupted_page(&self, runner: &Runner, interruption: &Interruption) {
         let Interruption { summary, next_command, .. } = interruption;
         let top = header(interruption.conclusion(), &interruption.headline(), summary)
@@ -81,7 +82,6 @@ impl Simulation {
     }
 
     /// Adds the results to the start of the page's body, and writes it.
-    #[cfg_attr(feature = "lazy-engine", inline)]
     fn complete_page(
         &self,
         runner: &Runner,

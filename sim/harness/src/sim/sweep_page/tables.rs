@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
+use sim_engine::{
     check::known_failure::KNOWN_FAILURE,
     explore::sweep::SweepResult,
     input::{fault_table::FaultName, plan::CodeSite},
-    node::{checks::Checks, task::TaskKind},
     platform::role_site::RoleSite,
     record::tally::{Tally, Topic},
-    sim::summary::{Summary, is_property},
     util::markup::element,
+};
+
+use crate::{
+    node::{checks::Checks, task::TaskKind},
+    sim::summary::{Summary, is_property},
     verdict::{
         failure::Failure,
         observer::SOMETIMES,

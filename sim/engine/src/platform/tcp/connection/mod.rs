@@ -26,7 +26,7 @@ const WRITE_COST_BYTES: usize = 32;
 
 /// Why a stream has failed.
 #[derive(Clone, Copy)]
-pub(crate) enum StreamError {
+pub enum StreamError {
     Reset(ResetCause),
     /// The peer has not responded within the timeouts of Linux, or those that the stream has set.
     TimedOut,
@@ -37,7 +37,7 @@ pub(crate) enum StreamError {
 }
 
 impl StreamError {
-    pub(crate) fn explain(self) -> (ErrorKind, &'static str) {
+    pub fn explain(self) -> (ErrorKind, &'static str) {
         match self {
             Self::Reset(ResetCause::Refused) => {
                 (ErrorKind::ConnectionRefused, "nothing listens on that port")
@@ -58,7 +58,7 @@ impl StreamError {
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) enum Phase {
+pub enum Phase {
     /// The client waits to be accepted.
     #[default]
     Connecting,
@@ -93,27 +93,27 @@ struct Marks {
 
 /// One end of a stream.
 #[derive(Default)]
-pub(crate) struct Connection {
-    pub(crate) port: u16,
+pub struct Connection {
+    pub port: u16,
     /// The incarnation of the server.
     pub(crate) server: u32,
-    pub(crate) phase: Phase,
+    pub phase: Phase,
     platform: Platform,
     /// The addresses with which a guest has opened it.
-    pub(crate) header: OptionalHeader,
+    pub header: OptionalHeader,
     options: StreamOptions,
     /// Whether a program holds it, to which `poll` shows every reset.
     is_polled: bool,
-    pub(crate) has_stopped_reading: bool,
-    pub(crate) error: Option<StreamError>,
+    pub has_stopped_reading: bool,
+    pub error: Option<StreamError>,
     /// Whether an operation has returned the error.
     is_error_reported: bool,
     /// Whether the service has dropped its handle. The connection remains until its bytes are acknowledged.
     is_orphan: bool,
     is_muted: bool,
     /// The tasks that wait to read or connect, and to write.
-    pub(crate) reader: Option<Waker>,
-    pub(crate) writer: Option<Waker>,
+    pub reader: Option<Waker>,
+    pub writer: Option<Waker>,
     write_state: WriteState,
     unsent: Vec<u8>,
     /// The offset after the last segment that was sent.
@@ -128,7 +128,7 @@ pub(crate) struct Connection {
     progress: Ack,
     /// The read offset in the last acknowledgement.
     advertised: u64,
-    pub(crate) has_ended: bool,
+    pub has_ended: bool,
     owes_ack: bool,
     /// The time of the last segment from the peer, from which the timeout counts.
     received_at: Duration,
@@ -160,7 +160,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn configure(&mut self, options: StreamOptions, now: Duration) {
+    pub fn configure(&mut self, options: StreamOptions, now: Duration) {
         // A writer that has filled the old buffer sends nothing whose acknowledgement would announce the new one.
         let has_grown = options.receive_buffer > self.options.receive_buffer;
         self.owes_ack |= has_grown && self.unread.len() as u64 >= BUFFER_BYTES;
@@ -175,7 +175,7 @@ impl Connection {
     }
 
     /// Buffers as many bytes as the window allows, and returns their number.
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> usize {
+    pub fn write(&mut self, bytes: &[u8]) -> usize {
         count_traffic(WRITE_COST_BYTES);
         let count = bytes.len().min(self.window() as usize);
         self.unsent.extend(&bytes[..count]);
@@ -183,13 +183,13 @@ impl Connection {
     }
 
     /// Returns the number of bytes that can be written.
-    pub(crate) fn window(&self) -> u64 {
+    pub fn window(&self) -> u64 {
         let limit = self.peer_read + BUFFER_BYTES + u64::from(self.options.send_buffer);
         limit.saturating_sub(self.sent + self.unsent.len() as u64)
     }
 
     /// Returns the number of bytes that have been written, and not acknowledged.
-    pub(crate) fn in_flight(&self) -> usize {
+    pub fn in_flight(&self) -> usize {
         let sent: usize = self.unacknowledged.iter().map(|(_, bytes)| bytes.0.len()).sum();
         sent + self.unsent.len()
     }
@@ -203,31 +203,31 @@ impl Connection {
 
     /// Returns the error for a read or a write that cannot go on. Linux reports it once, and only if the peer has not ended
     /// the stream. Otherwise a read finds the end, and a write a broken pipe.
-    pub(crate) fn take_error(&mut self) -> Option<StreamError> {
+    pub fn take_error(&mut self) -> Option<StreamError> {
         let error = self.error?;
         let is_reported = std::mem::replace(&mut self.is_error_reported, true);
         (!is_reported && !self.has_ended).then_some(error)
     }
 
-    pub(crate) fn has_unreported_error(&self) -> bool {
+    pub fn has_unreported_error(&self) -> bool {
         self.error.is_some() && !self.is_error_reported && !self.has_ended
     }
 
-    pub(crate) fn unread(&self) -> &VecDeque<u8> {
+    pub fn unread(&self) -> &VecDeque<u8> {
         &self.unread
     }
 
     /// Returns the offset up to which the stream has arrived.
-    pub(crate) fn received(&self) -> u64 {
+    pub fn received(&self) -> u64 {
         self.progress.received
     }
 
-    pub(crate) fn is_writable(&self) -> bool {
+    pub fn is_writable(&self) -> bool {
         self.write_state == WriteState::Open
     }
 
     /// Removes up to `limit` received bytes.
-    pub(crate) fn read(&mut self, limit: usize) -> Vec<u8> {
+    pub fn read(&mut self, limit: usize) -> Vec<u8> {
         let count = limit.min(self.unread.len());
         self.progress.read += count as u64;
         // The writer learns of the free space once half of the default window has been read.
@@ -235,14 +235,14 @@ impl Connection {
         self.unread.drain(..count).collect()
     }
 
-    pub(crate) fn shut_down(&mut self) {
+    pub fn shut_down(&mut self) {
         if self.is_writable() {
             self.write_state = WriteState::Closing;
         }
     }
 
     /// Handles the drop of the service's handle. Bytes that nobody will read reset the stream.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         if self.unread.is_empty() && self.out_of_order.is_empty() && !self.options.resets_on_close {
             self.is_orphan = true;
             self.shut_down();
@@ -257,7 +257,7 @@ impl Connection {
     }
 
     /// Closes the stream with a reset.
-    pub(crate) fn abort(&mut self) {
+    pub fn abort(&mut self) {
         self.is_orphan = true;
         self.write_state = WriteState::Aborting;
     }
@@ -280,19 +280,13 @@ impl Connection {
         self.is_orphan && (is_flushed || self.error.is_some() || self.phase == Phase::Connecting)
     }
 
-    pub(crate) fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
+    pub fn fail(&mut self, error: StreamError, wakers: &mut Vec<Waker>) {
         self.error.get_or_insert(error);
         wakers.extend([self.reader.take(), self.writer.take()].into_iter().flatten());
     }
 
     /// Handles a segment, and adds the tasks that can continue to `wakers`.
-    pub(crate) fn receive(
-        &mut self,
-        server: u32,
-        body: Body,
-        now: Duration,
-        wakers: &mut Vec<Waker>,
-    ) {
+    pub fn receive(&mut self, server: u32, body: Body, now: Duration, wakers: &mut Vec<Waker>) {
         if let Body::Urgent(.., mark) = body {
             self.announce_mark(mark);
         }
@@ -359,7 +353,7 @@ impl Connection {
     }
 
     /// Sends what is due, and returns when to call this again. With `fragments`, new bytes are cut at random.
-    pub(crate) fn transmit(
+    pub fn transmit(
         &mut self,
         now: Duration,
         has_backoff: bool,

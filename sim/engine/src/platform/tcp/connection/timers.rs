@@ -36,7 +36,7 @@ fn backoff(first: Duration, retries: u32) -> Duration {
 
 impl Connection {
     /// Moves the clock, and fails the stream if the peer has been silent for too long.
-    pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+    pub fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         if !self.awaits_ack() && !self.awaits_space() {
             self.note_progress(now);
         }
@@ -64,7 +64,7 @@ impl Connection {
     }
 
     /// Returns whether this end waits for neither an acknowledgement nor space.
-    pub(super) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         !self.awaits_ack() && !self.awaits_space() && self.window() > 0
     }
 
@@ -138,7 +138,7 @@ impl Connection {
     }
 
     /// Returns when a retransmission or a probe is due.
-    pub(super) fn retry_at(&self, has_backoff: bool) -> Duration {
+    pub fn retry_at(&self, has_backoff: bool) -> Duration {
         let Some(requested_at) = self.requested_at else { return Duration::ZERO };
         if !self.awaits_ack() {
             let is_repeated = requested_at > self.received_at;

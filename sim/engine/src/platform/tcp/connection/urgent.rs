@@ -8,7 +8,7 @@ use crate::platform::tcp::packet::{Ack, Body, Bytes};
 
 impl Connection {
     /// Makes the last byte that was written the mark. Its segment must not have been sent.
-    pub(crate) fn mark_last_byte(&mut self) {
+    pub fn mark_last_byte(&mut self) {
         self.marks.sent = (self.sent + self.unsent.len() as u64).checked_sub(1);
     }
 
@@ -40,7 +40,7 @@ impl Connection {
     }
 
     /// Returns the number of unread bytes before the mark, if there is one.
-    pub(crate) fn bytes_before_mark(&self) -> Option<usize> {
+    pub fn bytes_before_mark(&self) -> Option<usize> {
         let distance = self.marks.arrived?.checked_sub(self.progress.read)?;
         Some(distance as usize)
     }
@@ -50,14 +50,14 @@ impl Connection {
     }
 
     /// Returns the byte at the mark unless it has been taken, and takes it unless it only `peeks`.
-    pub(crate) fn read_urgent(&mut self, peeks: bool) -> Option<u8> {
+    pub fn read_urgent(&mut self, peeks: bool) -> Option<u8> {
         let index = self.bytes_before_mark().filter(|_| !self.marks.is_taken)?;
         self.marks.is_taken = !peeks;
         self.unread.get(index).copied()
     }
 
     /// Returns up to `limit` bytes from one side of the mark, and removes them unless it only `peeks`.
-    pub(crate) fn read_beside_mark(&mut self, limit: usize, peeks: bool) -> Vec<u8> {
+    pub fn read_beside_mark(&mut self, limit: usize, peeks: bool) -> Vec<u8> {
         let skipped = self.skipped_bytes();
         let limit = match self.bytes_before_mark() {
             Some(before @ 1..) => limit.min(before),

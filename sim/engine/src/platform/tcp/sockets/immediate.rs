@@ -19,7 +19,7 @@ impl SocketTable {
     }
 
     /// Delivers what is due at one end of an immediate stream, and the responses. Any other stream waits for the end of the step.
-    pub(crate) fn deliver_at_once(&mut self, key: StreamKey) {
+    pub fn deliver_at_once(&mut self, key: StreamKey) {
         let connection = self.connections.get(&key);
         if !connection.is_some_and(|connection| self.is_immediate(key, connection)) {
             return;
@@ -50,7 +50,7 @@ impl SocketTable {
     }
 
     /// Delivers what the timers of all immediate streams have made due, such as the next attempt of a handshake.
-    pub(crate) fn deliver_all_at_once(&mut self) {
+    pub fn deliver_all_at_once(&mut self) {
         let immediate = self
             .connections
             .iter()

@@ -51,15 +51,15 @@ fn client_port(stream: Id) -> u16 {
 
 /// The key of a stream's end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct StreamKey {
-    pub(crate) peer: NodeId,
+pub struct StreamKey {
+    pub peer: NodeId,
     id: Id,
     side: Side,
 }
 
 impl StreamKey {
     /// Returns the ports of this end and of the other.
-    pub(crate) fn ports(&self, server_port: u16) -> (u16, u16) {
+    pub fn ports(&self, server_port: u16) -> (u16, u16) {
         let client_port = client_port(self.id);
         if self.side == Side::Client {
             (client_port, server_port)
@@ -84,15 +84,15 @@ impl StreamKey {
 
 /// The streams that a listener has yet to accept, and the task that waits for one.
 #[derive(Default)]
-pub(crate) struct Backlog {
-    pub(crate) streams: VecDeque<StreamKey>,
-    pub(crate) waker: Option<Waker>,
+pub struct Backlog {
+    pub streams: VecDeque<StreamKey>,
+    pub waker: Option<Waker>,
     /// The tasks that wait on a listener which several can share.
-    pub(crate) shared_wakers: Vec<Waker>,
+    pub shared_wakers: Vec<Waker>,
     /// Whether it is bound to the loopback address, which no other node reaches.
-    pub(crate) is_local: bool,
+    pub is_local: bool,
     /// The addresses on which a guest listens, each with the number of further streams that may wait there.
-    pub(crate) capacities: Option<BTreeMap<IpAddr, usize>>,
+    pub capacities: Option<BTreeMap<IpAddr, usize>>,
 }
 
 impl Backlog {
@@ -111,47 +111,47 @@ impl Backlog {
     }
 }
 
-pub(crate) struct SocketTable {
-    pub(crate) node: NodeId,
-    pub(crate) site: Arc<Site>,
-    pub(crate) udp: UdpTable,
+pub struct SocketTable {
+    pub node: NodeId,
+    pub site: Arc<Site>,
+    pub udp: UdpTable,
     /// The number of ports that the node has chosen for sockets that are bound to port 0.
     chosen_ports: u32,
-    pub(crate) now: Duration,
+    pub now: Duration,
     last_id: Id,
-    pub(crate) platform: Platform,
+    pub platform: Platform,
     has_crashed: bool,
     /// Whether a late acknowledgement for a closed stream is dropped, as in `TIME_WAIT`. A service responds with a reset.
-    pub(crate) drops_late_acks: bool,
+    pub drops_late_acks: bool,
     /// The node's files, at whose crash points the sockets stop too.
-    pub(crate) volume: Option<Volume>,
+    pub volume: Option<Volume>,
     /// Whether a stream has ever been opened.
-    pub(crate) has_streams: bool,
+    pub has_streams: bool,
     /// Whether writes are cut into pieces, and where.
-    pub(crate) is_fragmenting: bool,
+    pub is_fragmenting: bool,
     fragments: Random,
     /// Whether the process is paused, so that only its kernel takes this step.
-    pub(crate) is_paused: bool,
+    pub is_paused: bool,
     /// Whether the run has healed. Streams then retransmit without backoff, which could outlast any limit on liveness.
-    pub(crate) is_healed: bool,
+    pub is_healed: bool,
     connections: BTreeMap<StreamKey, Connection>,
-    pub(crate) listeners: BTreeMap<u16, Backlog>,
+    pub listeners: BTreeMap<u16, Backlog>,
     /// Streams that have been closed, and that a late duplicate must not open again.
     closed: BTreeSet<StreamKey>,
     /// Responses to segments that belong to no connection.
     responses: Vec<(NodeId, Segment)>,
     /// The number of all segments that were delivered at once.
-    pub(crate) immediate_segments: u64,
+    pub immediate_segments: u64,
     /// The segments of this step that were delivered at once, if a capture needs them.
-    pub(crate) captured: Option<Vec<Segment>>,
+    pub captured: Option<Vec<Segment>>,
 }
 
 /// A shared handle to a [`SocketTable`].
 #[derive(Clone)]
-pub(crate) struct Sockets(Arc<Mutex<SocketTable>>);
+pub struct Sockets(Arc<Mutex<SocketTable>>);
 
 impl Sockets {
-    pub(crate) fn new(
+    pub fn new(
         node: NodeId,
         site: Arc<Site>,
         incarnation: u32,
@@ -186,7 +186,7 @@ impl Sockets {
     }
 
     /// Returns the sockets of the node whose task is running.
-    pub(crate) fn current() -> io::Result<Self> {
+    pub fn current() -> io::Result<Self> {
         let outside = || {
             io::Error::other(
                 "the sockets of `harness::net` work only in a task of a simulated node",
@@ -196,16 +196,16 @@ impl Sockets {
     }
 
     /// Makes these the current sockets, or none.
-    pub(crate) fn set_current(sockets: Option<Self>) {
+    pub fn set_current(sockets: Option<Self>) {
         CURRENT.set(sockets);
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, SocketTable> {
+    pub fn lock(&self) -> MutexGuard<'_, SocketTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Changes the table, and then wakes tasks. A waker may drop a stream, so the lock must be free by then.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
+    pub fn update(&self, change: impl FnOnce(&mut SocketTable, &mut Vec<Waker>)) {
         let mut wakers = Vec::new();
         change(&mut self.lock(), &mut wakers);
 
@@ -217,17 +217,17 @@ impl Sockets {
 
 impl SocketTable {
     /// Returns whether the step has passed a crash point. What the process then does to its sockets never happens.
-    pub(crate) fn is_past_crash_point(&self) -> bool {
+    pub fn is_past_crash_point(&self) -> bool {
         self.volume.as_ref().is_some_and(Volume::has_struck)
     }
 
     /// Returns whether the kernel has sockets to serve while its process is paused.
-    pub(crate) fn has_live_kernel(&self) -> bool {
+    pub fn has_live_kernel(&self) -> bool {
         let has_ports = !self.listeners.is_empty() || !self.udp.ports.is_empty();
         self.has_streams || has_ports
     }
 
-    pub(crate) fn check_alive(&self) -> io::Result<()> {
+    pub fn check_alive(&self) -> io::Result<()> {
         if self.has_crashed {
             let message = format!("n{} has crashed, which closed all its streams", self.node);
             return Err(io::Error::new(ErrorKind::ConnectionAborted, message));
@@ -235,29 +235,29 @@ impl SocketTable {
         Ok(())
     }
 
-    pub(crate) fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
+    pub fn connection(&mut self, key: StreamKey) -> io::Result<&mut Connection> {
         self.check_alive()?;
         Ok(self.connections.get_mut(&key).expect("a connection outlives its handle"))
     }
 
     /// Returns a connection, unless the end of its process has removed it.
-    pub(crate) fn find_connection(&mut self, key: StreamKey) -> Option<&mut Connection> {
+    pub fn find_connection(&mut self, key: StreamKey) -> Option<&mut Connection> {
         self.connections.get_mut(&key)
     }
 
-    pub(crate) fn next_client_port(&self) -> u16 {
+    pub fn next_client_port(&self) -> u16 {
         client_port(Id { number: self.last_id.number + 1, ..self.last_id })
     }
 
     /// Returns a port that is free, if there is one.
-    pub(crate) fn choose_port(&mut self, is_free: fn(&Self, u16) -> bool) -> Option<u16> {
+    pub fn choose_port(&mut self, is_free: fn(&Self, u16) -> bool) -> Option<u16> {
         EPHEMERAL_PORTS.into_iter().find_map(|_| {
             self.chosen_ports = self.chosen_ports.wrapping_add(1);
             Some(ephemeral_port(self.chosen_ports)).filter(|port| is_free(self, *port))
         })
     }
 
-    pub(crate) fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
+    pub fn connect(&mut self, peer: NodeId, port: u16) -> StreamKey {
         let key = StreamKey { peer, id: self.last_id.advance(), side: Side::Client };
         let mut connection = Connection::new(port, 0, Phase::Connecting, self.platform, self.now);
         if self.is_past_crash_point() {
@@ -268,7 +268,7 @@ impl SocketTable {
         key
     }
 
-    pub(crate) fn close(&mut self, key: StreamKey) {
+    pub fn close(&mut self, key: StreamKey) {
         if self.is_past_crash_point() {
             return;
         }
@@ -279,7 +279,7 @@ impl SocketTable {
     }
 
     /// Removes a listener, and resets the streams that it has not accepted.
-    pub(crate) fn unbind(&mut self, port: u16) {
+    pub fn unbind(&mut self, port: u16) {
         for key in self.listeners.remove(&port).unwrap_or_default().streams {
             if let Some(connection) = self.connections.get_mut(&key) {
                 connection.abort();
@@ -289,12 +289,12 @@ impl SocketTable {
     }
 
     /// Returns how many of `length` bytes a write takes, if the window allows.
-    pub(crate) fn write_length(&mut self, length: usize) -> usize {
+    pub fn write_length(&mut self, length: usize) -> usize {
         if self.is_fragmenting { piece(length, &mut self.fragments) } else { length }
     }
 
     /// Closes all sockets of a process that dies, and returns the segments that this sends to other nodes.
-    pub(crate) fn close_all(&mut self) -> Vec<(NodeId, Segment)> {
+    pub fn close_all(&mut self) -> Vec<(NodeId, Segment)> {
         for connection in self.connections.values_mut() {
             connection.close_at_exit();
         }
@@ -313,26 +313,26 @@ impl SocketTable {
         segments
     }
 
-    pub(crate) fn crash(&mut self) {
+    pub fn crash(&mut self) {
         self.has_crashed = true;
     }
 
     /// Moves the clock, and fails the streams whose peers are silent.
-    pub(crate) fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
+    pub fn advance(&mut self, now: Duration, wakers: &mut Vec<Waker>) {
         self.now = now;
         for connection in self.connections.values_mut() {
             connection.advance(now, wakers);
         }
     }
 
-    pub(crate) fn disconnect(&mut self, peer: NodeId, wakers: &mut Vec<Waker>) {
+    pub fn disconnect(&mut self, peer: NodeId, wakers: &mut Vec<Waker>) {
         for (_, connection) in self.connections.iter_mut().filter(|(key, _)| key.peer == peer) {
             connection.fail(StreamError::Disconnected, wakers);
         }
     }
 
     /// Handles a segment from `peer`: passes it to its connection, opens one for it, or queues a response.
-    pub(crate) fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
+    pub fn receive(&mut self, peer: NodeId, segment: Segment, wakers: &mut Vec<Waker>) {
         let Segment { stream, to, port, server, body, header } = segment;
         let key = StreamKey { peer, id: stream, side: to };
         let incarnation = self.last_id.incarnation;
@@ -400,7 +400,7 @@ impl SocketTable {
     }
 
     /// Sends what is due, and returns when to call this again.
-    pub(crate) fn transmit(
+    pub fn transmit(
         &mut self,
         send: &mut dyn FnMut(NodeId, Segment),
     ) -> Result<Option<Duration>, Violation> {

@@ -14,9 +14,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::RuntimeMetrics;
-
-use crate::{
+use sim_engine::{
     disk::volume::Volume,
     platform::fs::path::{current_volume, set_volume_of_job},
     util::{
@@ -25,6 +23,7 @@ use crate::{
         thread_io::ThreadIo,
     },
 };
+use tokio::runtime::RuntimeMetrics;
 
 /// The interval at which the state of a running job is polled, and the number of polls for which it may wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -16,16 +16,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::{
-    Builder, Handle, LocalOptions, RngSeed, RuntimeMetrics, UnhandledPanic,
-    event_loop::LocalEventLoop,
-};
-
-use self::{
-    blocking::{Gate, JobFailure},
-    task_order::TaskOrder,
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
     explore::sweep::DETERMINISM,
     platform::{
@@ -39,6 +30,15 @@ use crate::{
         random::derive_seed,
     },
     world::INVARIANT,
+};
+use tokio::runtime::{
+    Builder, Handle, LocalOptions, RngSeed, RuntimeMetrics, UnhandledPanic,
+    event_loop::LocalEventLoop,
+};
+
+use self::{
+    blocking::{Gate, JobFailure},
+    task_order::TaskOrder,
 };
 
 const MAX_TASKS: usize = 100_000;

@@ -9,9 +9,8 @@ use std::{
     time::Duration,
 };
 
+use sim_engine::{explore::swarm::pick, util::random::Random};
 use tokio::task::{Id, coop::poll_proceed};
-
-use crate::{explore::swarm::pick, util::random::Random};
 
 /// The budget with which tokio polls a task.
 const FULL_BUDGET: u32 = 128;

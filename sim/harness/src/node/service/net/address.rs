@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6},
 };
 
-use crate::platform::{
+use sim_engine::platform::{
     tcp::sockets::{SocketTable, Sockets},
     topology::NodeId,
 };

@@ -12,15 +12,13 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use sim_engine::platform::tcp::sockets::Sockets;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::address::{
     ToSocketAddrs, address_of, address_to_bind, no_address, node_at, resolve, resolve_first,
 };
-use crate::{
-    node::service::stream::{Listener, Stream},
-    platform::tcp::sockets::Sockets,
-};
+use crate::node::service::stream::{Listener, Stream};
 
 /// The counterpart of `tokio::net::TcpListener`.
 #[derive(Debug)]

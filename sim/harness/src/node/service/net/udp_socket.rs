@@ -8,21 +8,20 @@ use std::{
     task::Poll,
 };
 
+use sim_engine::platform::{
+    limits::{MAX_EFFECTS, too_many_effects},
+    tcp::{
+        datagrams::UdpPort,
+        packet::{Bytes, Udp},
+        sockets::Sockets,
+    },
+    topology::NodeId,
+};
+
 use super::address::{ToSocketAddrs, address_of, address_to_bind, node_at, resolve_first};
-use crate::{
-    node::service::{
-        executor::abort,
-        stream::{add_waker, poll_cooperatively},
-    },
-    platform::{
-        limits::{MAX_EFFECTS, too_many_effects},
-        tcp::{
-            datagrams::UdpPort,
-            packet::{Bytes, Udp},
-            sockets::Sockets,
-        },
-        topology::NodeId,
-    },
+use crate::node::service::{
+    executor::abort,
+    stream::{add_waker, poll_cooperatively},
 };
 
 /// The largest payload of a datagram over IPv4.
