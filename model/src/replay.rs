@@ -3,7 +3,16 @@
 //! A *path* is a list of a model's actions. A script has no message contents: it refers to a message by a `Wire`,
 //! which gives its sender, its receiver, its name, and the number of older such messages in flight.
 
-use harness::low_level::{
+use kv::{
+    core::{env::Request, ring::RING_SIZE, time::Micros, types::Key},
+    node::config::NodeConfig,
+};
+use sim::{
+    scenario::{self, Operation, Scenario},
+    system::Store,
+    text::as_text::AsText as _,
+};
+use sim_engine::low_level::{
     scenario::{
         script::{ScriptStep, Wire},
         version::FileVersion,
@@ -13,15 +22,6 @@ use harness::low_level::{
         clock::ClockSpec,
         network::{Link, Network},
     },
-};
-use kv::{
-    core::{env::Request, ring::RING_SIZE, time::Micros, types::Key},
-    node::config::NodeConfig,
-};
-use sim::{
-    scenario::{self, Operation, Scenario},
-    system::Store,
-    text::as_text::AsText as _,
 };
 use stateright::Model as _;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use harness::{low_level::text, watchdog::StallTimer};
 use sim::watchdog::{RUNAWAY, resident_bytes};
+use sim_engine::{low_level::text, util::watchdog::StallTimer};
 
 /// The time within which some thread must reach another state.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,7 +6,6 @@ use std::{
     collections::BTreeSet, fmt::Display, hash::Hash, ops::RangeBounds, path::Path, process::Command,
 };
 
-use harness::low_level::scenario::script::ScriptStep;
 use kv::core::{
     env::{Reply, ShardTimer},
     message::{Body, KeyAnswer, ShardBody},
@@ -30,6 +29,7 @@ use sim::{
     system::{self, Answer, Done, of_failure},
     text::as_text::AsText as _,
 };
+use sim_engine::low_level::scenario::script::ScriptStep;
 use stateright::Model;
 
 /// The number of states from which a model counts as large.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use harness::low_level::operator::Operator as _;
 use kv::core::{ring::Ring, time::Micros};
 use model::trace::{follow, tamper_with_clock, tamper_with_message};
 use sim::{
@@ -12,6 +11,7 @@ use sim::{
     scenario::{Scenario, Tuning},
     system::trace::{Given, TraceStep},
 };
+use sim_engine::low_level::operator::Operator as _;
 
 const SEEDS: u64 = 200;
 

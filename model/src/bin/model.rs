@@ -9,7 +9,6 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, Subcommand};
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
-use harness::low_level::text;
 use indicatif::{HumanCount, ProgressBar, ProgressStyle};
 use model::{
     conditional::{self, ConditionalModel},
@@ -21,6 +20,7 @@ use model::{
     world::{self, ClusterModel},
 };
 use serde_json::{Value, json};
+use sim_engine::low_level::text;
 use stateright::Model as _;
 
 /// The maximum number of models that get a line each. With more, each family gets one.

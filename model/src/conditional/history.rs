@@ -3,11 +3,11 @@
 //! A set of operations is a `u32`, in which bit `i` stands for the operation at index `i`. The linearizability
 //! checker needs times, so the check derives them from the sets of operations that preceded each start.
 
-use harness::linearizability::{DEFAULT_BUDGET, Entry, Verdict, check};
 use sim::{
     properties::consistency::key_spec::{KeySpec, Response},
     scenario::conditional::Op,
 };
+use sim_engine::linearizability::{DEFAULT_BUDGET, Entry, Verdict, check};
 
 /// An operation that has started. It holds no times, so that states which differ only in the order of concurrent events
 /// are equal.

@@ -12,8 +12,8 @@
 
 use std::cell::Cell;
 
-use harness::low_level::tally::{CoverageAssertion, Tally, Topic};
 use kv::core::env::Request;
+use sim_engine::low_level::tally::{CoverageAssertion, Tally, Topic};
 use strum::{IntoStaticStr, VariantArray};
 
 use crate::{

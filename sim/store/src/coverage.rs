@@ -6,8 +6,8 @@
 
 use std::borrow::Cow;
 
-use harness::low_level::tally::{CoverageAssertion, Topic};
 use kv::core::{env::Counter, quorum::Level};
+use sim_engine::low_level::tally::{CoverageAssertion, Topic};
 use strum::{IntoStaticStr, VariantArray};
 
 /// Events that should occur in some runs of a sweep.
@@ -370,7 +370,7 @@ pub fn gates(only: Option<Level>) -> Vec<CoverageAssertion> {
     };
 
     let mut all = CoverageAssertion::all();
-    all.extend(harness::low_level::journal::coverage_assertions());
+    all.extend(sim_engine::low_level::journal::coverage_assertions());
     all.extend(outcome_assertions(is_used));
 
     let notes = Counter::VARIANTS.iter().filter(|note| is_required(when_noted(**note)));

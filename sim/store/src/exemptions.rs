@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-use harness::low_level::tally::{Tally, Topic};
+use sim_engine::low_level::tally::{Tally, Topic};
 use strum::VariantArray;
 
 /// A reason not to apply a rule.

@@ -6,18 +6,18 @@
 
 use std::sync::Arc;
 
-use harness::{
+use kv::core::{
+    record::Record,
+    ring::Ring,
+    types::{Key, NodeId},
+};
+use sim_engine::{
     Violation,
     low_level::{
         property::{HasProperties, Property as Properties, check_properties},
         tally::Tally,
         world::World,
     },
-};
-use kv::core::{
-    record::Record,
-    ring::Ring,
-    types::{Key, NodeId},
 };
 use strum::VariantArray as _;
 

@@ -11,9 +11,9 @@ use std::{
     time::Duration,
 };
 
-use harness::{
+use sim_engine::{
     low_level::text,
-    watchdog::{POLL_INTERVAL, StallTimer, Watchlist},
+    util::watchdog::{POLL_INTERVAL, StallTimer, Watchlist},
 };
 
 /// The property that a run violates if it exceeds a limit.

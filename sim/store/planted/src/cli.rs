@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
-use harness::low_level::text;
 use indicatif::{ProgressBar, ProgressStyle};
+use sim_engine::low_level::text;
 
 use crate::{
     engine::Engine,

@@ -27,7 +27,7 @@ pub fn run(mut program: Command, names: &[&str], timeout: Duration) -> Result<Op
         return Ok(None);
     }
     let Some(failed) = started.pop() else { bail!("no test started: {}", output.error()) };
-    let effort = harness::low_level::text::count(started.len() + 1, "test");
+    let effort = sim_engine::low_level::text::count(started.len() + 1, "test");
     Ok(Some(Found { effort, seconds: output.elapsed.as_secs_f64(), ..Found::new(failed) }))
 }
 

@@ -8,8 +8,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use harness::low_level::text;
 use serde_json::Value;
+use sim_engine::low_level::text;
 
 use crate::{
     combine::Combined,

@@ -1,8 +1,8 @@
 //! Reports on planted bugs: the terminal table, the Markdown page and JSON.
 
 use comfy_table::{ContentArrangement, Table, presets::UTF8_BORDERS_ONLY};
-use harness::low_level::text::count;
 use serde_json::{Value, json};
+use sim_engine::low_level::text::count;
 
 use super::engine::{Engine, Found, MAX_SEEDS, Replay, Shrunk};
 

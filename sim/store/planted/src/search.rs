@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::low_level::text::count;
 use serde_json::Value;
+use sim_engine::low_level::text::count;
 
 use crate::{
     engine::{Engine, Found, MAX_SEEDS, Replay, Shrunk},

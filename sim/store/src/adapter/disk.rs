@@ -26,11 +26,11 @@ pub(super) fn with_weak_sectors<T>(are_weak: bool, read: impl FnOnce() -> T) -> 
 
 /// A simulated disk.
 #[derive(Clone, Debug, Default)]
-pub struct SimDisk(pub harness::low_level::disk::Disk);
+pub struct SimDisk(pub sim_engine::low_level::disk::Disk);
 
 /// A file on a simulated disk.
 #[derive(Clone, Debug)]
-pub struct SimFile(pub harness::low_level::disk::File);
+pub struct SimFile(pub sim_engine::low_level::disk::File);
 
 impl Disk for SimDisk {
     type File = SimFile;
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn simulated_disk_satisfies_the_disk_contract() {
         for sector_bytes in [8, 512, 4_096] {
-            let disk = harness::low_level::disk::Disk::with_sectors(sector_bytes);
+            let disk = sim_engine::low_level::disk::Disk::with_sectors(sector_bytes);
             kv::journal::contract::check(&SimDisk(disk));
         }
     }

@@ -1,12 +1,6 @@
 //! The journal of `kv`, unchanged, on the harness's simulated disks. It is driven the way the server's writer thread
 //! drives it.
 
-use harness::low_level::{
-    disk::Disk,
-    journal::{Disks, Failed, OpenError, Opened, OwnJournal, Sometimes},
-    scenario::validation::{Validation, invalid, within},
-    tally::Tally,
-};
 use kv::{
     core::env::Entry,
     journal::{
@@ -17,6 +11,12 @@ use kv::{
     node::durability::recovery::Recovered,
 };
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::{
+    disk::Disk,
+    journal::{Disks, Failed, OpenError, Opened, OwnJournal, Sometimes},
+    scenario::validation::{Validation, invalid, within},
+    tally::Tally,
+};
 
 use super::disk::{SimDisk, with_weak_sectors};
 

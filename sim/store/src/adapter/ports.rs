@@ -5,7 +5,6 @@
 
 use std::cell::{RefCell, RefMut};
 
-use harness::low_level::system::{Io, System};
 use kv::{
     core::{
         env::{Counter, Entry, Reply},
@@ -15,6 +14,7 @@ use kv::{
     },
     node::{Alarm, Era, Outbox, Ports, Position},
 };
+use sim_engine::low_level::system::{Io, System};
 
 use super::{
     exchange::{Ballots, Exchange, monitored},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::low_level::sweep::Failed;
+use sim_engine::low_level::sweep::Failed;
 
 /// Returns the directory of a package of this workspace. Prefers the path that Cargo sets at run time, because the
 /// workspace may have been copied or moved since the build.
@@ -80,7 +80,7 @@ pub fn keep(list: &Path, all: &[Failed], flags: &str, now: SystemTime) -> Result
 mod tests {
     use std::time::Duration;
 
-    use harness::Violation;
+    use sim_engine::Violation;
 
     use super::*;
 

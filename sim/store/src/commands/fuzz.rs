@@ -2,7 +2,9 @@
 
 use std::{env, panic, time::Duration};
 
-use harness::low_level::{panics::quiet_panics, shrink::Budget, sweep::is_nondeterministic, text};
+use sim_engine::low_level::{
+    panics::quiet_panics, shrink::Budget, sweep::is_nondeterministic, text,
+};
 
 use super::shrink;
 use crate::{
@@ -38,7 +40,7 @@ pub fn cluster(input: &[u8]) {
     let plan = plan(input);
     let world = plan.cluster.world;
     let run = |keep_text| world.run_plan(&plan, keep_text);
-    let Some(violation) = harness::low_level::fuzz::check(input, run) else { return };
+    let Some(violation) = sim_engine::low_level::fuzz::check(input, run) else { return };
 
     // Shrinking needs a failure that repeats.
     let time = shrink_timeout();

@@ -10,13 +10,13 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use harness::low_level::{
+use indicatif::{ProgressBar, ProgressStyle};
+use rustc_hash::FxBuildHasher;
+use sim_engine::low_level::{
     shrink::{Budget, ShrinkResult, shrink_plan},
     story,
     text::{self, count},
 };
-use indicatif::{ProgressBar, ProgressStyle};
-use rustc_hash::FxBuildHasher;
 
 use super::failed_seeds;
 use crate::{

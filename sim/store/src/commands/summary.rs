@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use harness::low_level::{sweep::SweepResult, tally::Topic};
 use indicatif::HumanCount;
+use sim_engine::low_level::{sweep::SweepResult, tally::Topic};
 use strum::VariantArray as _;
 
 use crate::properties::catalog::{Guarantee, NAMES};

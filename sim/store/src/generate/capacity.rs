@@ -3,11 +3,11 @@
 //! The *capacity drill* fills the cluster with keys, the *ballast*, and then runs the operator's steps.
 //! A value that is repeated in a `pick` is more likely.
 
-use harness::{Random, low_level::swarm::pick};
 use kv::{
     core::{quorum::Level, ring::Weight, time::Micros, types::Limits},
     node::config::NodeConfig,
 };
+use sim_engine::{Random, low_level::swarm::pick};
 
 use super::{Fixed, draft::Draft, zones};
 use crate::scenario::{

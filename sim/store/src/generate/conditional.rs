@@ -1,7 +1,7 @@
 //! The workloads of conditional commands: counters, locks, and keys with plain writes beside them.
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
+use sim_engine::{Random, low_level::swarm::pick};
 
 use super::workload::unused_client;
 use crate::scenario::{

@@ -5,14 +5,14 @@
 //! initial members. The rates of a link are in thousandths. A value that is repeated in a `pick` is more
 //! likely.
 
-use harness::{
+use kv::core::{quorum::Level, time::Micros};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::{features, pick, subset},
     },
 };
-use kv::core::{quorum::Level, time::Micros};
 use strum::VariantArray;
 
 use super::{

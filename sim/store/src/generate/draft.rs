@@ -3,7 +3,11 @@
 //! A value that is repeated in a `pick` is more likely. A pair of latencies is a minimum and a maximum. The
 //! rates of a link are in thousandths, and a period of zero turns its mechanism off.
 
-use harness::{
+use kv::{
+    core::{quorum::Level, time::Micros},
+    node::config::NodeConfig,
+};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
@@ -11,10 +15,6 @@ use harness::{
         swarm::{self, crash_point_and_long_tail, pick},
         world::network::{Link, Network},
     },
-};
-use kv::{
-    core::{quorum::Level, time::Micros},
-    node::config::NodeConfig,
 };
 
 use super::{

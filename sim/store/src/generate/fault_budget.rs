@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use harness::low_level::{
+use kv::core::time::Micros;
+use sim_engine::low_level::{
     fault::{Fault, FaultKind},
     world::{clock::ClockSpec, network::Network},
 };
-use kv::core::time::Micros;
 
 use crate::scenario::{
     ChangeAsked, ChangeKind, Cluster, Scenario, Scheduling, clock_error::common_clock_error,

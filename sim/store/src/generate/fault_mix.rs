@@ -2,7 +2,7 @@
 //!
 //! Each kind of fault draws from a named random stream, so a change to one leaves the others alone.
 
-use harness::{
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},

@@ -9,14 +9,14 @@
 //!
 //! Source: Groce et al., "Swarm Testing" (2012), on features that suppress bugs.
 
-use harness::{
+use kv::core::{quorum::Level, time::Micros};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::{pick, subset},
     },
 };
-use kv::core::{quorum::Level, time::Micros};
 use strum::VariantArray;
 
 use super::{

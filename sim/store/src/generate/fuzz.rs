@@ -3,7 +3,8 @@
 //! An input selects a seed, and then a series of *edits* to its plan, such as a further operation or ring
 //! change.
 
-use harness::{
+use kv::core::quorum::Level;
+use sim_engine::{
     Random,
     low_level::{
         aimed,
@@ -11,7 +12,6 @@ use harness::{
         swarm::pick,
     },
 };
-use kv::core::quorum::Level;
 use strum::VariantArray as _;
 
 use super::{

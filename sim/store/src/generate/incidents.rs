@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use harness::{
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},

@@ -4,11 +4,11 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::{
     ring::{RING_SIZE, Ring, slot_of},
     store::GROUP_SLOTS,
 };
+use sim_engine::{Random, low_level::swarm::pick};
 
 use crate::scenario::{Cluster, Operation};
 

@@ -3,7 +3,8 @@
 //! Each aspect draws from a named random stream of its own, so a change to one leaves the draws of the others
 //! alone. A *stale* node receives no ring updates until the faults heal.
 
-use harness::{
+use kv::core::{quorum::Level, time::Micros};
+use sim_engine::{
     Random,
     low_level::{
         scenario::version::FileVersion,
@@ -11,7 +12,6 @@ use harness::{
         world::network::Network,
     },
 };
-use kv::core::{quorum::Level, time::Micros};
 
 use super::{
     Fixed, cluster,

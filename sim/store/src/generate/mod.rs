@@ -25,7 +25,11 @@ pub(crate) mod tuning;
 mod workload;
 pub mod zones;
 
-use harness::{
+use kv::{
+    core::{quorum::Level, ring::RING_SIZE, time::Micros},
+    node::config::NodeConfig,
+};
+use sim_engine::{
     Random,
     low_level::{
         fault::Fault,
@@ -36,10 +40,6 @@ use harness::{
             network::{Link, Network},
         },
     },
-};
-use kv::{
-    core::{quorum::Level, ring::RING_SIZE, time::Micros},
-    node::config::NodeConfig,
 };
 
 pub(crate) use self::fault_budget::fits_conditional_command;

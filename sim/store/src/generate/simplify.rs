@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use harness::low_level::shrink::Shrinkable;
 use kv::{
     core::{ring::RING_SIZE, time::Micros},
     node::config::NodeConfig,
 };
+use sim_engine::low_level::shrink::Shrinkable;
 
 use crate::{
     generate,

@@ -3,14 +3,14 @@
 //! The property compares the latency of increments in the healthy cluster with that from 5 s after the slowdown on. A
 //! value that is repeated in a `pick` is more likely.
 
-use harness::{
+use kv::{core::time::Micros, node::config::NodeConfig};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::pick,
     },
 };
-use kv::{core::time::Micros, node::config::NodeConfig};
 
 use super::draft::Draft;
 use crate::scenario::{

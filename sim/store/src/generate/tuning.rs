@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
+use sim_engine::{Random, low_level::swarm::pick};
 
 use crate::scenario::{
     Scheduling, ServerSpec, Storage, Tuning,

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use harness::{
-    Random,
-    low_level::swarm::{pick, subset},
-};
 use kv::{
     core::{quorum::Level, types::Limits},
     node::config::NodeConfig,
+};
+use sim_engine::{
+    Random,
+    low_level::swarm::{pick, subset},
 };
 
 use super::Fixed;

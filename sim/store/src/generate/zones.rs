@@ -3,16 +3,16 @@
 //! A *reconfiguration* is one such change. A node's *site* is its zone and its weight. A value that is
 //! repeated in a `pick` is more likely.
 
-use harness::{
+use kv::{
+    core::{quorum::Level, time::Micros, types::Limits},
+    node::config::NodeConfig,
+};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::pick,
     },
-};
-use kv::{
-    core::{quorum::Level, time::Micros, types::Limits},
-    node::config::NodeConfig,
 };
 
 use super::{Fixed, draft::Draft, fault_budget::is_fair};

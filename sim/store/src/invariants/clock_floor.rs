@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::invariant::StepContext};
 use kv::core::{clock::HybridClock, env::Entry, time::Seconds, types::NodeId};
+use sim_engine::{Violation, low_level::invariant::StepContext};
 
 use super::ring_history::Rings;
 use crate::{

@@ -1,14 +1,14 @@
 //! Step invariants of what a node may leave behind: a record that it drops, and the cluster once it is released.
 
-use harness::{
-    Violation,
-    low_level::world::{INVARIANT, host::Hosts},
-};
 use kv::core::{
     env::Entry,
     record::Version,
     ring::MemberState,
     types::{Epoch, Key, NodeId},
+};
+use sim_engine::{
+    Violation,
+    low_level::world::{INVARIANT, host::Hosts},
 };
 
 use super::ring_history::Rings;

@@ -3,15 +3,15 @@
 //! An *exchange* is a request, response or decision of a node. A *step* is its handling of one input, and an
 //! *incarnation* is its life from one start to the next.
 
-use harness::{
-    Violation,
-    low_level::{invariant::StepContext, world::INVARIANT},
-};
 use kv::{
     core::{env::Entry, time::Timestamp, types::NodeId},
     node::Ports as _,
 };
 use rustc_hash::FxHashMap;
+use sim_engine::{
+    Violation,
+    low_level::{invariant::StepContext, world::INVARIANT},
+};
 
 use super::{
     acceptors::Votes,

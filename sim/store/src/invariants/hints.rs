@@ -5,10 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
-    Violation,
-    low_level::world::{INVARIANT, host::Hosts},
-};
 use kv::{
     core::{
         env::Entry,
@@ -18,6 +14,10 @@ use kv::{
         types::{Epoch, Key, NodeId},
     },
     node::Ports as _,
+};
+use sim_engine::{
+    Violation,
+    low_level::world::{INVARIANT, host::Hosts},
 };
 
 use super::ring_history::Rings;

@@ -2,11 +2,11 @@
 //!
 //! If all clocks were ahead, versions stay ahead once the clocks are corrected. That *lead* must then shrink steadily.
 
-use harness::low_level::invariant::StepContext;
 use kv::core::{
     clock::HybridClock,
     time::{Micros, Timestamp},
 };
+use sim_engine::low_level::invariant::StepContext;
 
 use crate::{exemptions::Exemption, system::Store, text::versions::true_time};
 

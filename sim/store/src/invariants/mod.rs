@@ -22,14 +22,6 @@ mod versions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::{
-    Violation,
-    low_level::{
-        invariant::{HasInvariants, Invariant, StepContext},
-        log::StoryEvent,
-        world::{INVARIANT, host::Hosts},
-    },
-};
 use kv::core::{
     env::Entry,
     record::Version,
@@ -39,6 +31,14 @@ use kv::core::{
 };
 use kv::node::Ports as _;
 use rustc_hash::FxHashMap;
+use sim_engine::{
+    Violation,
+    low_level::{
+        invariant::{HasInvariants, Invariant, StepContext},
+        log::StoryEvent,
+        world::{INVARIANT, host::Hosts},
+    },
+};
 
 use self::{
     clock_floor::HighWaterMarks,

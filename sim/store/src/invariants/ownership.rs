@@ -10,11 +10,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::{
     ring::{MemberState, Placement, Ring},
     types::{NodeId, Slot},
 };
+use sim_engine::{Violation, low_level::world::INVARIANT};
 
 use crate::properties::catalog::Guarantee;
 

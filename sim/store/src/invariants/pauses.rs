@@ -5,13 +5,13 @@
 //! A *pause* suspends a node's process while clients go on sending. A *ticket* numbers the clients' requests in the
 //! order in which they were sent.
 
-use harness::Violation;
 use kv::core::{
     env::Request,
     record::{Record, Version},
     time::Timestamp,
     types::{Key, NodeId, Value},
 };
+use sim_engine::Violation;
 
 use crate::{
     adapter::exchange::{Exchange, Subject},

@@ -11,16 +11,16 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use harness::{
-    Violation,
-    low_level::world::{INVARIANT, host::Hosts},
-};
 use kv::core::{
     message::{Body, Message, TopologyBody},
     quorum::Level,
     record::{Record, Version},
     ring::{MemberState, Ring},
     types::{Epoch, Key, NodeId},
+};
+use sim_engine::{
+    Violation,
+    low_level::world::{INVARIANT, host::Hosts},
 };
 
 use super::ring_history::Rings;

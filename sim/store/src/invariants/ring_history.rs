@@ -9,11 +9,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::{
     ring::{Member, MemberState, Ring},
     types::{Epoch, NodeId, Slot},
 };
+use sim_engine::{Violation, low_level::world::INVARIANT};
 
 use super::ownership::{self, new_side, old_side};
 use crate::{coverage::Sometimes, properties::catalog::Guarantee};

@@ -1,7 +1,7 @@
 //! The status of a node in stories and reports: the epoch of its ring, and its state in that ring.
 
-use harness::low_level::{annotation::Annotation, invariant::StepContext};
 use kv::core::{ring::MemberState, types::NodeId};
+use sim_engine::low_level::{annotation::Annotation, invariant::StepContext};
 
 use crate::system::Store;
 

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
+use kv::core::{
+    env::Entry,
+    record::{Record, Version},
+    types::{Key, NodeId},
+};
+use sim_engine::{
     Violation,
     low_level::{
         invariant::StepContext,
         world::{INVARIANT, clock::ClockSpec, host::Hosts},
     },
-};
-use kv::core::{
-    env::Entry,
-    record::{Record, Version},
-    types::{Key, NodeId},
 };
 
 use super::lead::Lead;

@@ -5,13 +5,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use harness::low_level::world::host::Hosts;
 use kv::{
     core::{
         detector::Health, quorum::Level, record::Record, ring::Ring, time::Micros, types::NodeId,
     },
     node::Ports as _,
 };
+use sim_engine::low_level::world::host::Hosts;
 
 use super::StoreOperator;
 use crate::{

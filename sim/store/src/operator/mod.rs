@@ -18,14 +18,6 @@ use std::{
     sync::Arc,
 };
 
-use harness::{
-    Random,
-    low_level::{
-        fault::FaultKind,
-        operator::{HasOperator, Operator},
-        world::World,
-    },
-};
 use kv::{
     core::{
         env::Entry,
@@ -35,6 +27,14 @@ use kv::{
         types::{Epoch, Key, NodeId},
     },
     node::durability::recovery::Recovered,
+};
+use sim_engine::{
+    Random,
+    low_level::{
+        fault::FaultKind,
+        operator::{HasOperator, Operator},
+        world::World,
+    },
 };
 
 use self::{
@@ -403,7 +403,7 @@ impl Operator<Store> for StoreOperator {
         }
     }
 
-    fn planned_fault_began(&mut self, fault: &harness::low_level::plan::PlannedFault) {
+    fn planned_fault_began(&mut self, fault: &sim_engine::low_level::plan::PlannedFault) {
         if let Some(verdicts) = &mut self.verdicts {
             verdicts.disturb(fault);
         }

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::low_level::world::World;
 use kv::core::{
     ring::{Change, Member, MemberState, Ring},
     types::NodeId,
 };
+use sim_engine::low_level::world::World;
 
 use super::{POLL_INTERVAL_US, StoreOperator};
 use crate::system::{

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use harness::low_level::world::World;
 use kv::core::ring::{Change, Ring};
+use sim_engine::low_level::world::World;
 
 use crate::{
     coverage::Sometimes,

@@ -3,11 +3,11 @@
 //! A *change* concerns a member, and a *reconfiguration* zones, weights or limits. The operator repeats a request
 //! through random members until the newest ring *reflects* it. A *joint* ring has a change in progress.
 
-use harness::low_level::world::World;
 use kv::core::{
     ring::{Change, ChangeError},
     types::NodeId,
 };
+use sim_engine::low_level::world::World;
 
 use super::{
     RETRY_INTERVAL_US, StoreOperator,

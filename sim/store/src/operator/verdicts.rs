@@ -6,13 +6,13 @@
 
 use std::ops::Range;
 
-use harness::{
-    Violation,
-    low_level::{plan::PlannedFault, run::LIVENESS, world::World},
-};
 use kv::{
     core::{detector::Health, ring::Ring, types::Epoch},
     node::Ports as _,
+};
+use sim_engine::{
+    Violation,
+    low_level::{plan::PlannedFault, run::LIVENESS, world::World},
 };
 
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use harness::low_level::{property::HasProperties, run::Verdict, tally::Tally};
+use sim_engine::low_level::{property::HasProperties, run::Verdict, tally::Tally};
 use strum::VariantArray;
 
 use crate::checklist;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::order::overtaken};
 use kv::core::record::Version;
+use sim_engine::{Violation, low_level::order::overtaken};
 
 use super::{
     Property,

@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{Violation, low_level::tally::Tally};
 use kv::core::{
     quorum::Level,
     record::{Record, Version},
     time::Timestamp,
     types::{Key, NodeId},
 };
+use sim_engine::{Violation, low_level::tally::Tally};
 
 use super::{Property, catalog::Guarantee, durability::copies, evidence::Evidence};
 use crate::{

@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::Violation;
 use kv::core::{
     quorum::Level,
     record::Version,
     types::{Key, NodeId},
 };
+use sim_engine::Violation;
 
 use super::{Property, catalog::Guarantee};
 use crate::{

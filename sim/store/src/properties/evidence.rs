@@ -9,7 +9,6 @@ use std::{
     sync::Arc,
 };
 
-use harness::low_level::world::{World, host::Hosts};
 use kv::{
     core::{
         env::Entry,
@@ -21,6 +20,7 @@ use kv::{
     node::config::NodeConfig,
 };
 use rustc_hash::{FxHashMap, FxHashSet};
+use sim_engine::low_level::world::{World, host::Hosts};
 
 use super::{durability::AllCrashed, no_resurrection::Collected};
 use crate::{

@@ -11,13 +11,13 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::invariant::StepContext};
 use kv::core::{
     env::Entry,
     record::{Record, Version},
     time::{Deadline, Micros, Timestamp},
     types::{Key, NodeId},
 };
+use sim_engine::{Violation, low_level::invariant::StepContext};
 
 use crate::{
     checklist::{OperationKind, Rule},

@@ -3,7 +3,7 @@
 //! Hedges and resends hide a response that a node mislays: the request only takes longer. This check applies to a plan without
 //! faults whose timers are far longer than any chain of round trips, so that such a wait stands out.
 
-use harness::{Outcome, Violation, low_level::world::INVARIANT};
+use sim_engine::{Outcome, Violation, low_level::world::INVARIANT};
 
 use crate::{
     scenario::{

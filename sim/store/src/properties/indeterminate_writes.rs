@@ -1,7 +1,7 @@
 //! P5 indeterminate-writes: a write that timed out may surface later, but once a quorum read has returned it, it stays.
 //! The final state of the replicas is no older.
 
-use harness::Violation;
+use sim_engine::Violation;
 
 use super::{
     Property,

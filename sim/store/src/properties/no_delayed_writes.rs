@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use harness::Violation;
 use kv::{
     core::{
         quorum::Level,
@@ -19,6 +18,7 @@ use kv::{
     node::config::NodeConfig,
 };
 use rustc_hash::FxHashMap;
+use sim_engine::Violation;
 
 use super::{Property, catalog::Guarantee};
 use crate::{

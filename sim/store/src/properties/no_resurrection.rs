@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::world::host::Hosts};
 use kv::core::{
     record::{Record, Version},
     ring::Ring,
     time::Timestamp,
     types::{Key, NodeId, Slot},
 };
+use sim_engine::{Violation, low_level::world::host::Hosts};
 
 use super::{
     Property,

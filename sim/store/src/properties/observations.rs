@@ -2,11 +2,11 @@
 //!
 //! An operation is identified by its index in the history, which [`Begun`] calls its `place`.
 
-use harness::{
+use kv::core::{quorum::Level, record::Version};
+use sim_engine::{
     Violation,
     low_level::order::{self, overtaken},
 };
-use kv::core::{quorum::Level, record::Version};
 
 use super::Property;
 use crate::{

@@ -1,8 +1,8 @@
 //! P0 read-validity: a read returns nothing, or the value of a write that started before the read completed and did not
 //! definitely fail.
 
-use harness::{Outcome, Violation, low_level::tally::Tally};
 use rustc_hash::FxHashMap;
+use sim_engine::{Outcome, Violation, low_level::tally::Tally};
 
 use super::{Property, catalog::Guarantee};
 use crate::{

@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{Violation, low_level::tally::Tally};
 use kv::core::{
     record::Version,
     types::{Key, Value},
 };
+use sim_engine::{Violation, low_level::tally::Tally};
 
 use super::{
     Property,

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
+use kv::core::{clock::HybridClock, record::Record};
+use sim_engine::{
     Outcome, Violation,
     low_level::fault::{Fault, FaultKind},
 };
-use kv::core::{clock::HybridClock, record::Record};
 
 use super::{Property, catalog::Guarantee, no_delayed_writes::max_version_delay};
 use crate::{

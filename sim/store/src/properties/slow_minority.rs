@@ -3,7 +3,7 @@
 //!
 //! It applies to a plan in which nothing else goes wrong.
 
-use harness::{
+use sim_engine::{
     Outcome, Violation,
     low_level::{fault::FaultKind, plan::PlannedFault},
 };

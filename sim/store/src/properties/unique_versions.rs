@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Outcome, Violation, low_level::tally::Tally};
 use kv::core::{quorum::Level, record::Version};
+use sim_engine::{Outcome, Violation, low_level::tally::Tally};
 
 use super::{
     Property,

@@ -3,14 +3,14 @@
 //!
 //! It applies to a plan in which nothing else goes wrong.
 
-use harness::{
+use kv::core::quorum::Level;
+use sim_engine::{
     Outcome, Violation,
     low_level::{
         fault::{Fault, FaultKind},
         tally::Topic,
     },
 };
-use kv::core::quorum::Level;
 
 use super::catalog::Guarantee;
 use crate::{

@@ -1,7 +1,7 @@
 //! The frame of every run, in both simulations: its limits, the check of its keys' slots, and the last edits of its verdict.
 
-use harness::{Violation, low_level::world::INVARIANT};
 use kv::core::ring::slot_of;
+use sim_engine::{Violation, low_level::world::INVARIANT};
 
 use crate::{
     checklist::longest_outage_event,

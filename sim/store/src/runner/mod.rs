@@ -8,8 +8,8 @@ pub mod nodes;
 
 use std::thread;
 
-use harness::low_level::tally::CoverageAssertion;
 use kv::core::quorum::Level;
+use sim_engine::low_level::tally::CoverageAssertion;
 
 pub use crate::scenario::World;
 use crate::{
@@ -69,7 +69,7 @@ impl World {
 
     /// Returns a plan that lists the faults that `plan` aims, and so can be saved and shrunk.
     pub fn pinned(self, plan: &Plan) -> Plan {
-        harness::low_level::run::pinned(plan, || self.run_plan(plan, true))
+        sim_engine::low_level::run::pinned(plan, || self.run_plan(plan, true))
     }
 
     /// Returns the coverage assertions of a sweep. If clients use only one level, omits those that need another.

@@ -6,11 +6,11 @@
 
 use std::rc::Rc;
 
-use harness::{
+use kv::core::message::Message;
+use sim_engine::{
     Violation,
     low_level::{run::Run, sweep::caught, tally::Topic},
 };
-use kv::core::message::Message;
 
 use super::guard::guarded;
 use crate::{

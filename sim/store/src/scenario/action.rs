@@ -1,8 +1,8 @@
 //! The operations of clients.
 
-use harness::low_level::scenario;
 use kv::core::quorum::Level;
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::scenario;
 
 use super::conditional::{self, ConditionalOp, Op};
 

@@ -1,8 +1,8 @@
 //! The capacity drill of a scenario: an operator's changes of a cluster that uses much of its memory.
 
-use harness::low_level::scenario::validation::{Validation, within};
 use kv::core::ring::Weight;
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::scenario::validation::{Validation, within};
 
 /// The maximum number of steps, each of which may add a node.
 const MAX_STEPS: usize = 20;

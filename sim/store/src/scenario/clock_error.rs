@@ -1,7 +1,7 @@
 //! An error that all clocks share, and the time that the members need after its correction.
 
-use harness::low_level::fault::{Fault, FaultKind};
 use kv::core::time::Micros;
+use sim_engine::low_level::fault::{Fault, FaultKind};
 
 use super::Scenario;
 

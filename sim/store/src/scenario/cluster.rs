@@ -1,6 +1,11 @@
 //! The cluster of a scenario.
 
-use harness::low_level::{
+use kv::{
+    core::{ring::RING_SIZE, time::Micros, types::Limits},
+    node::config::NodeConfig,
+};
+use serde::{Deserialize, Serialize};
+use sim_engine::low_level::{
     journal::Disks,
     scenario::{
         Setup,
@@ -8,11 +13,6 @@ use harness::low_level::{
     },
     world::clock::ClockSpec,
 };
-use kv::{
-    core::{ring::RING_SIZE, time::Micros, types::Limits},
-    node::config::NodeConfig,
-};
-use serde::{Deserialize, Serialize};
 
 use super::tuning::{Storage, Tuning, is_default};
 use crate::adapter::journal::JournalSpec;

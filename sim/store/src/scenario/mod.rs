@@ -17,8 +17,8 @@ pub(crate) mod runbook;
 mod stored_action;
 mod tuning;
 
-use harness::low_level::scenario::{self, ScheduledAdminOperation};
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::scenario::{self, ScheduledAdminOperation};
 use strum::VariantArray;
 
 #[cfg_attr(not(madsim), expect(unused_imports, reason = "full servers need madsim"))]
@@ -33,7 +33,7 @@ pub use self::{
 /// The complete input of a run, as generators draw it and files store it.
 pub type Scenario = scenario::Scenario<Cluster, Action, ChangeKind>;
 /// A scenario, with the gray failures and aimed faults that the node simulation can add to it.
-pub type Plan = harness::low_level::plan::Plan<Cluster, Action, ChangeKind>;
+pub type Plan = sim_engine::low_level::plan::Plan<Cluster, Action, ChangeKind>;
 /// A scheduled client operation.
 pub type Operation = scenario::Operation<Action>;
 /// A scheduled ring change.

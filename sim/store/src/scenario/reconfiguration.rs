@@ -2,12 +2,12 @@
 //!
 //! A node's *site* is its zone and its weight. Nodes are numbered from 1.
 
-use harness::low_level::scenario::validation::{MAX_MS, Validation, within};
 use kv::core::{
     ring::{Placement, Weight},
     types::Limits,
 };
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::scenario::validation::{MAX_MS, Validation, within};
 
 /// The maximum length of a scenario's lists of reconfigurations and of sites.
 const MAX_LENGTH: usize = 100;

@@ -1,8 +1,8 @@
 //! The runbook of a scenario: an operator's commands to full servers, and the failures between them.
 
-use harness::low_level::scenario::validation::{Validation, within};
 use kv::core::{ring::Weight, time::Micros};
 use serde::{Deserialize, Serialize};
+use sim_engine::low_level::scenario::validation::{Validation, within};
 
 const MAX_STEPS: usize = 100;
 /// The highest number of a node.

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use harness::low_level::scenario::validation::{MAX_MS, Validation, invalid, within};
 use kv::core::{quorum::Level, ring::Placement};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
+use sim_engine::low_level::scenario::validation::{MAX_MS, Validation, invalid, within};
 
 use super::{
     capacity::CapacityDrill,

@@ -1,14 +1,14 @@
 //! Adaptation of node scenarios (those of the node-level simulation) to the full-server simulation.
 
 use anyhow::{Result, ensure};
-use harness::{
+use kv::core::{ring::RING_SIZE, shard::Bounds, time::Micros, types::Limits};
+use sim_engine::{
     FaultName, Random,
     low_level::{
         fault::FaultKind,
         scenario::validation::{MAX_MS, MAX_US},
     },
 };
-use kv::core::{ring::RING_SIZE, shard::Bounds, time::Micros, types::Limits};
 
 use super::{eligibility, faults::draw::add_server_faults};
 use crate::{

@@ -3,11 +3,11 @@
 //! A *sweep* runs many seeds. Each assertion names something that must happen in some of them. An event is counted
 //! under its `serialize` string.
 
-use harness::{
+use kv::{core::quorum::Level, resp::table::COMMANDS};
+use sim_engine::{
     FaultName,
     low_level::tally::{CoverageAssertion, Topic},
 };
-use kv::{core::quorum::Level, resp::table::COMMANDS};
 use strum::{IntoStaticStr, VariantArray, VariantNames as _};
 
 use super::{adapt_scenario::UNSUPPORTED_FAULTS, oracle::coverage::SessionEvent};

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use harness::{
+use kv::core::time::Micros;
+use sim_engine::{
     Random,
     low_level::fault::{Fault, FaultKind},
 };
-use kv::core::time::Micros;
 
 use crate::scenario::{Drill, Scenario, Storage};
 

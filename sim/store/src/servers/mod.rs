@@ -32,7 +32,13 @@ use std::{
     time::Duration,
 };
 
-use harness::{
+use madsim::{
+    runtime::Runtime,
+    task::{JoinHandle, spawn},
+    time::{Instant, sleep, sleep_until},
+};
+use pipes::{Link, Network};
+use sim_engine::{
     Violation,
     low_level::{
         fault::{Fault, FaultKind},
@@ -40,12 +46,6 @@ use harness::{
         tally::Topic,
     },
 };
-use madsim::{
-    runtime::Runtime,
-    task::{JoinHandle, spawn},
-    time::{Instant, sleep, sleep_until},
-};
-use pipes::{Link, Network};
 
 pub use self::{
     adapt_scenario::check_commands,

@@ -1,10 +1,10 @@
 //! The full-server simulation in a build without `--cfg madsim`, where it cannot run. Every attempt fails with that reason.
 
-use harness::{
+use kv::core::quorum::Level;
+use sim_engine::{
     Violation,
     low_level::{tally::CoverageAssertion, world::INVARIANT},
 };
-use kv::core::quorum::Level;
 
 use crate::{scenario::Scenario, system::Verdict};
 

@@ -6,19 +6,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{
-    Outcome,
-    low_level::{
-        story::narrator::{HasNarrator, Message as Delivery, Narrator},
-        text::quoted,
-    },
-};
 use kv::core::{
     message::{Body, KeyAnswer, Message, ShardBody},
     record::Version,
     types::{NodeId, OpId},
 };
 use serde_json::{Value, json};
+use sim_engine::{
+    Outcome,
+    low_level::{
+        story::narrator::{HasNarrator, Message as Delivery, Narrator},
+        text::quoted,
+    },
+};
 use strum::VariantArray as _;
 
 use super::version_names::{VersionNames, version_of_entry};

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::low_level::{
+use kv::core::record::{Record, Version};
+use sim_engine::low_level::{
     annotation::Annotation,
     text::{TIED, quoted},
 };
-use kv::core::record::{Record, Version};
 
 use crate::{
     system::{Happened, Verdict, version},

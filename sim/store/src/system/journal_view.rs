@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use harness::low_level::world::host::Hosts;
 use kv::core::{
     env::Entry,
     record::{Record, Version},
     ring::Ring,
     types::{Key, NodeId},
 };
+use sim_engine::low_level::world::host::Hosts;
 
 use super::Store;
 use crate::text::as_text::AsText as _;

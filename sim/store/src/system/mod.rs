@@ -15,18 +15,6 @@ pub mod trace;
 
 use std::{collections::BTreeMap, rc::Rc, sync::Arc};
 
-use harness::{
-    Random,
-    low_level::{
-        disk::Disk,
-        history::TIMEOUT,
-        journal::{OpenError, Opened},
-        run::Verdict as VerdictOf,
-        system::{Input, Io, RecordedOperationOf, System},
-        tally::Tally,
-        world::host::Hosts,
-    },
-};
 use kv::{
     core::{
         env::{Entry, Failure, Reply, Request},
@@ -40,6 +28,18 @@ use kv::{
     },
     node::{Era, Node, Ports as _, durability::recovery::Recovered},
     resp::ttl::Expiry,
+};
+use sim_engine::{
+    Random,
+    low_level::{
+        disk::Disk,
+        history::TIMEOUT,
+        journal::{OpenError, Opened},
+        run::Verdict as VerdictOf,
+        system::{Input, Io, RecordedOperationOf, System},
+        tally::Tally,
+        world::host::Hosts,
+    },
 };
 
 pub use self::scheduler::Asked;
@@ -70,9 +70,9 @@ pub type Verdict = VerdictOf<Store>;
 /// An operation in the history.
 pub type Done = RecordedOperationOf<Store>;
 /// The outcome of an operation.
-pub type Outcome = harness::Outcome<Answer>;
+pub type Outcome = sim_engine::Outcome<Answer>;
 /// An event that may appear in a story.
-pub type Happened = harness::low_level::log::StoryEvent<Store>;
+pub type Happened = sim_engine::low_level::log::StoryEvent<Store>;
 
 /// The ports of a simulated node.
 pub type SimPorts = ports::SimPorts<Store>;

@@ -7,10 +7,6 @@
 
 use std::{cell::Cell, collections::VecDeque};
 
-use harness::{
-    Random,
-    low_level::system::{Input, Io, System},
-};
 use kv::{
     core::{
         conditional::{RegisterBody, RegisterMessage},
@@ -22,6 +18,10 @@ use kv::{
         types::{Key, NodeId, RequestId, Value},
     },
     node::{Batch, Era, FastPathOutcome, Node, Outbox, Ports},
+};
+use sim_engine::{
+    Random,
+    low_level::system::{Input, Io, System},
 };
 
 use super::ring_requests;

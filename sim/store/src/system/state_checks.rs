@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use harness::low_level::system::{Input, System};
 use kv::{
     core::{
         message::Body,
@@ -13,6 +12,7 @@ use kv::{
     },
     node::{Alarm, Node, Ports},
 };
+use sim_engine::low_level::system::{Input, System};
 
 use crate::{adapter::timer::Timer, reference};
 

@@ -2,7 +2,6 @@
 //!
 //! A step is a node's handling of one input, or its start or crash.
 
-use harness::low_level::{system::Input, trace::RecordedStep};
 use kv::{
     core::{
         env::{Counter, Entry, Reply, Request},
@@ -12,6 +11,7 @@ use kv::{
     },
     node::Alarm,
 };
+use sim_engine::low_level::{system::Input, trace::RecordedStep};
 use strum::VariantArray as _;
 
 use super::{Asked, Store};
@@ -105,8 +105,8 @@ fn alarm(timer: Timer) -> Alarm {
 }
 
 /// Converts the recorded cause of a step.
-fn given(given: harness::low_level::trace::StepCause<Store>) -> Given {
-    use harness::low_level::trace::StepCause as Recorded;
+fn given(given: sim_engine::low_level::trace::StepCause<Store>) -> Given {
+    use sim_engine::low_level::trace::StepCause as Recorded;
     match given {
         Recorded::Start => Given::Start,
         Recorded::Crash => Given::Crash,

@@ -1,10 +1,10 @@
 //! Descriptions of operator and client actions, for stories (failure traces).
 
-use harness::low_level::text::{nodes, quoted};
 use kv::core::{
     ring::{Change, MemberState, Ring},
     types::Limits,
 };
+use sim_engine::low_level::text::{nodes, quoted};
 
 use crate::scenario::{
     Action, AdminRequest,

@@ -1,7 +1,7 @@
 //! Descriptions of journal entries, for stories and reports.
 
-use harness::low_level::text::quoted;
 use kv::core::{conditional::Register, env::Entry, record::Record, types::Key};
+use sim_engine::low_level::text::quoted;
 
 use super::{
     as_text::AsText as _,

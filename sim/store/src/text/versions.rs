@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use harness::low_level::world::clock::START_US;
 use kv::core::{record::Version, time::Timestamp, types::NodeId};
+use sim_engine::low_level::world::clock::START_US;
 
 /// Returns true time at `at` microseconds into a run.
 pub fn true_time(at: u64) -> Timestamp {

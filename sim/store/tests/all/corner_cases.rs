@@ -1,12 +1,5 @@
 //! Hand-built scenarios for situations that random seeds rarely or never reach.
 
-use harness::low_level::{
-    fault::{Fault, FaultKind},
-    plan::PlannedFault,
-    story::story,
-    tally::{Sometimes, Topic},
-    world::network::{Link, Network},
-};
 use kv::core::quorum::Level;
 use sim::{
     generate::{self, Fixed},
@@ -14,6 +7,13 @@ use sim::{
     runner::nodes::run,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Plan, Scenario, World},
     system::{Store, Verdict},
+};
+use sim_engine::low_level::{
+    fault::{Fault, FaultKind},
+    plan::PlannedFault,
+    story::story,
+    tally::{Sometimes, Topic},
+    world::network::{Link, Network},
 };
 
 /// Builds a fault-free scenario with R = 3 on a fast network, with the seed's settings and clients.

@@ -8,11 +8,11 @@ use std::{
     thread,
 };
 
-use harness::low_level::log::first_difference;
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
 };
+use sim_engine::low_level::log::first_difference;
 
 /// The seeds of each sweep that two processes compare.
 const COMPARED_SEEDS: u64 = 4;

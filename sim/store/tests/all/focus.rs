@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use harness::low_level::tally::{Tally, Topic};
 use sim::{
     generate::focus::{self, Focus},
     runner::nodes::run,
     scenario::Scenario,
 };
+use sim_engine::low_level::tally::{Tally, Topic};
 use strum::VariantArray as _;
 
 /// Returns the counters that show that a focus exercised its mechanism.

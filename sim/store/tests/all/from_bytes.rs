@@ -6,7 +6,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{FaultName, Random};
 use proptest::{
     collection::vec,
     prelude::*,
@@ -17,6 +16,7 @@ use sim::{
     generate::{self, Fixed, dense, focus, unfair},
     scenario::{Action, ChangeName, Drill, Plan, Storage, World, conditional::ConditionalOp},
 };
+use sim_engine::{FaultName, Random};
 use strum::{VariantArray as _, VariantNames as _};
 
 #[test]
@@ -109,7 +109,7 @@ fn cluster_corpus_has_every_kind_of_the_simulation() {
             dense::scenario(seed),
         ] {
             missing.extend(kinds(&World::Full.fit(scenario.clone()).into()));
-            missing.extend(kinds(&harness::low_level::aimed::plan(scenario)));
+            missing.extend(kinds(&sim_engine::low_level::aimed::plan(scenario)));
         }
     }
     for entry in fs::read_dir(cluster_corpus()).unwrap() {

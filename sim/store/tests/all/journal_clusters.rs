@@ -1,13 +1,13 @@
 //! Clusters that run the production journal code on simulated disks.
 
-use harness::low_level::{
-    fault::{Fault, FaultKind},
-    journal::Sometimes,
-    tally::Topic,
-};
 use sim::{
     adapter::journal::JournalSpec, generate, runner::nodes::run, scenario::Scenario,
     system::Verdict,
+};
+use sim_engine::low_level::{
+    fault::{Fault, FaultKind},
+    journal::Sometimes,
+    tally::Topic,
 };
 
 /// Minimum-size segments on fault-free disks.

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::{Random, low_level::disk::Disk};
 use kv::{
     core::{
         env::Entry,
@@ -18,6 +17,7 @@ use kv::{
     },
 };
 use sim::adapter::disk::SimDisk;
+use sim_engine::{Random, low_level::disk::Disk};
 
 const DIR_ID: u64 = 0xf01d;
 const KEYS: u64 = 12;

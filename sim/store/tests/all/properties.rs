@@ -7,14 +7,6 @@ use std::{
     sync::Arc,
 };
 
-use harness::{
-    Violation,
-    low_level::{
-        property::Property as _,
-        run::clients::AUDITOR,
-        tally::{Tally, Topic},
-    },
-};
 use kv::{
     core::{
         quorum::Level,
@@ -42,6 +34,14 @@ use sim::{
     scenario::Action,
     system::{Answer, Done, Outcome},
     text::versions::true_time,
+};
+use sim_engine::{
+    Violation,
+    low_level::{
+        property::Property as _,
+        run::clients::AUDITOR,
+        tally::{Tally, Topic},
+    },
 };
 use strum::VariantArray as _;
 

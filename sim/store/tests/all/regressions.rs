@@ -2,11 +2,11 @@
 
 use std::{fs, io::Write as _, path::Path};
 
-use harness::low_level::story::story;
 use sim::{
     scenario::{Plan, World},
     system::Store,
 };
+use sim_engine::low_level::story::story;
 
 #[test]
 fn regression_scenarios_pass() {

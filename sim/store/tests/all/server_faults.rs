@@ -2,14 +2,6 @@
 
 use std::ops::Range;
 
-use harness::{
-    Outcome,
-    low_level::{
-        fault::{Fault, FaultKind},
-        story::story,
-        world::network::{Link, Network},
-    },
-};
 use kv::{
     core::{quorum::Level, time::Micros},
     node::config::NodeConfig,
@@ -19,6 +11,14 @@ use sim::{
     runner::World,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, Tuning},
     system::{Happened, Store, Verdict},
+};
+use sim_engine::{
+    Outcome,
+    low_level::{
+        fault::{Fault, FaultKind},
+        story::story,
+        world::network::{Link, Network},
+    },
 };
 
 /// Three replicas on a fast network, with these faults. At each of the given times, in milliseconds, a new client

@@ -2,7 +2,6 @@
 
 use std::{fs, process::Command};
 
-use harness::{Violation, low_level::story::story};
 use kv::{
     journal::{
         contract,
@@ -18,6 +17,7 @@ use sim::{
     scenario::{Scenario, Tuning},
     system::{Answer, Done, Store},
 };
+use sim_engine::{Violation, low_level::story::story};
 
 use crate::determinism::same;
 

@@ -2,20 +2,20 @@
 
 use std::{sync::OnceLock, time::Duration};
 
-use harness::{
-    Random, Violation,
-    low_level::{
-        shrink::{Budget, Shrinkable as _, shrink},
-        story::story,
-        tally::Topic,
-    },
-};
 use kv::core::quorum::Level;
 use sim::{
     generate::{self, is_fair},
     runner::nodes::run_caught,
     scenario::{Action, Scenario},
     system::{Store, Verdict},
+};
+use sim_engine::{
+    Random, Violation,
+    low_level::{
+        shrink::{Budget, Shrinkable as _, shrink},
+        story::story,
+        tally::Topic,
+    },
 };
 
 const AMPLE_BUDGET: Budget = Budget { time: Duration::from_secs(3_600), jobs: 1 };

@@ -2,16 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use harness::{
-    Violation,
-    low_level::{
-        annotation::Annotation,
-        fault::{Fault, FaultKind},
-        story::{json, story},
-        system::System as _,
-        world::network::Fate,
-    },
-};
 use kv::core::{
     env::Entry,
     message::{Body, KeyAnswer, KeyRequest, Message},
@@ -28,6 +18,16 @@ use sim::{
     scenario::{Action, AdminRequest, Scenario},
     system::{Answer, Done, Happened, Outcome, Store, Verdict, version as version_of},
     text::versions::true_time,
+};
+use sim_engine::{
+    Violation,
+    low_level::{
+        annotation::Annotation,
+        fault::{Fault, FaultKind},
+        story::{json, story},
+        system::System as _,
+        world::network::Fate,
+    },
 };
 
 const WIDTH: usize = 90;

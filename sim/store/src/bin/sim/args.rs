@@ -12,11 +12,6 @@ use std::{
 
 use anyhow::{Result, anyhow, ensure};
 use clap::{ArgGroup, Args, Parser, ValueEnum as _};
-use harness::low_level::{
-    shard::{Identity, build_id},
-    tally::{CoverageAssertion, Topic},
-    text,
-};
 use kv::core::quorum::Level;
 use sim::{
     coverage::Sometimes,
@@ -24,6 +19,11 @@ use sim::{
     runner::World,
     scenario::{Plan, Scenario, file},
     servers,
+};
+use sim_engine::low_level::{
+    shard::{Identity, build_id},
+    tally::{CoverageAssertion, Topic},
+    text,
 };
 
 /// The time limit for shrinking the first failing scenario.
@@ -104,7 +104,7 @@ impl FixedArgs {
         let scenario =
             if self.edge_cases { world.fit_with_edge_cases(scenario) } else { world.fit(scenario) };
 
-        if self.aimed { harness::low_level::aimed::plan(scenario) } else { scenario.into() }
+        if self.aimed { sim_engine::low_level::aimed::plan(scenario) } else { scenario.into() }
     }
 
     /// Returns the parameters that the generator must not draw.
@@ -371,14 +371,14 @@ fn report_skipped_parts(file: &Scenario, fitted: &Scenario) {
 /// Parses a duration of at most a day. A bare number counts seconds.
 pub fn time_limit(text: &str) -> Result<Duration> {
     // Lowercase it, because `1M` would be a month and not a minute.
-    harness::arguments::parse_seconds_or_duration(&text.to_lowercase())
+    sim_engine::util::duration::parse_seconds_or_duration(&text.to_lowercase())
         .filter(|limit| (1..=SECONDS_PER_DAY).contains(&limit.as_secs()))
         .ok_or_else(|| anyhow!("expected a duration from 1s to 1d, such as 90 or 5m"))
 }
 
 /// Parses the time budget of a shard, which may be longer than a day.
 pub fn time_budget(text: &str) -> Result<Duration> {
-    harness::arguments::parse_seconds_or_duration(&text.to_lowercase())
+    sim_engine::util::duration::parse_seconds_or_duration(&text.to_lowercase())
         .filter(|budget| budget.as_secs() > 0)
         .ok_or_else(|| anyhow!("expected at least 1s, such as 90s or 8h"))
 }

@@ -10,8 +10,8 @@ mod sweep;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Parser, Subcommand};
-use harness::low_level::{panics, shrink::Budget, text};
 use sim::{commands::shrink, generate};
+use sim_engine::low_level::{panics, shrink::Budget, text};
 
 use self::{
     args::{WhichArgs, jobs_or_cores},

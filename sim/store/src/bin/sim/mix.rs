@@ -5,15 +5,15 @@
 
 use anyhow::Result;
 use clap::Parser as _;
-use harness::low_level::{
-    sweep::{Sweep, SweepResult},
-    tally::{CoverageAssertion, Tally, Topic},
-};
 use kv::core::quorum::Level;
 use sim::{
     checklist,
     coverage::{Sometimes, zone_events},
     scenario::{Storage, World},
+};
+use sim_engine::low_level::{
+    sweep::{Sweep, SweepResult},
+    tally::{CoverageAssertion, Tally, Topic},
 };
 use strum::VariantNames as _;
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
-use harness::low_level::story::timeline;
 use sim::{commands::failed_seeds, scenario::file, system::Store};
+use sim_engine::low_level::story::timeline;
 
 use crate::mix::Part;
 

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use harness::low_level::{story, tally::Topic, text};
 use serde_json::json;
 use sim::{
     generate,
@@ -12,6 +11,7 @@ use sim::{
     system::Store,
     watchdog::{self, RUNAWAY},
 };
+use sim_engine::low_level::{story, tally::Topic, text};
 
 use crate::args::{WhichArgs, check_distinct};
 

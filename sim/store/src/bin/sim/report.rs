@@ -8,7 +8,14 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
-use harness::{
+use serde_json::{Value, json};
+use sim::{
+    commands::{failed_seeds, shrink, summary::summary},
+    properties::catalog,
+    servers,
+};
+use sim_engine::{
+    explore::{distinct::distinct_failures, shard::run::ShardEnd},
     low_level::{
         report,
         shard::Shard,
@@ -16,13 +23,6 @@ use harness::{
         sweep::{Failed, SweepResult},
         text,
     },
-    sharding::{ShardEnd, distinct_failures},
-};
-use serde_json::{Value, json};
-use sim::{
-    commands::{failed_seeds, shrink, summary::summary},
-    properties::catalog,
-    servers,
 };
 use strum::VariantArray as _;
 

@@ -13,21 +13,21 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
-use harness::{
-    interrupt,
-    low_level::{
-        shard::{self, Shard},
-        sweep::{self, Sweep, SweepResult},
-        text,
-    },
-    sharding::{ShardEnd, ShardRun},
-};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 use sim::{
     commands::failed_seeds,
     properties::catalog,
     watchdog::{self, RUNAWAY},
+};
+use sim_engine::{
+    explore::shard::run::{ShardEnd, ShardRun},
+    low_level::{
+        shard::{self, Shard},
+        sweep::{self, Sweep, SweepResult},
+        text,
+    },
+    util::interrupt,
 };
 
 use crate::{

@@ -3,14 +3,14 @@
 //! Busy clients would spread the time with their writes, and so hide a clock that does not advance. So the cluster stays
 //! quiet, and each request has a client and a time of its own.
 
-use harness::{
+use kv::core::{quorum::Level, time::Micros};
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::pick,
     },
 };
-use kv::core::{quorum::Level, time::Micros};
 
 use crate::{
     generate::{

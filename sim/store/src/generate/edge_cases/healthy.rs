@@ -3,8 +3,8 @@
 //! No request may then wait for a timer, which would otherwise hide a mislaid response. A value that is repeated in a
 //! `pick` is more likely.
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
+use sim_engine::{Random, low_level::swarm::pick};
 
 use crate::{
     generate::{

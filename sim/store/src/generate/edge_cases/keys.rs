@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::Random;
+use sim_engine::Random;
 
 use crate::scenario::{Scenario, conditional::conditional_key};
 

@@ -5,13 +5,13 @@
 //! period in which timeouts fire. The scenario is then *fitted* to full servers, which draws their settings,
 //! and [`tune`] overrides the draws that would spoil the script.
 
-use harness::{
-    Random,
-    low_level::fault::{Fault, FaultKind},
-};
 use kv::{
     core::{quorum::Level, time::Micros},
     node::config::NodeConfig,
+};
+use sim_engine::{
+    Random,
+    low_level::fault::{Fault, FaultKind},
 };
 use strum::VariantArray;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},

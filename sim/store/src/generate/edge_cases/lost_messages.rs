@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Random, low_level::swarm::pick};
+use sim_engine::{Random, low_level::swarm::pick};
 use strum::VariantArray as _;
 
 use crate::{

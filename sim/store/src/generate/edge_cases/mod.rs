@@ -11,7 +11,7 @@ mod long_outage;
 pub(crate) mod lost_messages;
 mod wrong_clocks;
 
-use harness::{Random, low_level::swarm::pick};
+use sim_engine::{Random, low_level::swarm::pick};
 
 use self::long_outage::{LONG_MS, LONGEST_MS, MEDIUM_MS, SHORT_MS};
 use super::{fault_budget::is_fair, zones};

@@ -5,14 +5,14 @@
 //!
 //! A value that is repeated in a `pick` is more likely.
 
-use harness::{
+use kv::core::quorum::Level;
+use sim_engine::{
     Random,
     low_level::{
         fault::{Fault, FaultKind},
         swarm::pick,
     },
 };
-use kv::core::quorum::Level;
 
 use crate::{
     generate::{draft::Draft, workload::unused_client, zones},

@@ -7,13 +7,6 @@
 mod settings;
 mod steps;
 
-use harness::{
-    Random,
-    low_level::{
-        swarm::pick,
-        tally::{CoverageAssertion, Topic},
-    },
-};
 use kv::{
     core::{
         quorum::Level,
@@ -21,6 +14,13 @@ use kv::{
         time::Micros,
     },
     node::config::NodeConfig,
+};
+use sim_engine::{
+    Random,
+    low_level::{
+        swarm::pick,
+        tally::{CoverageAssertion, Topic},
+    },
 };
 use strum::{VariantArray as _, VariantNames as _};
 

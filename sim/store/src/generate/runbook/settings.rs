@@ -1,10 +1,10 @@
 //! Draws of the options of `orrery serve`, from the ranges in `scenario/settings.txt`.
 
-use harness::{Random, low_level::swarm::pick};
 use kv::{
     core::{time::Micros, types::Limits},
     node::config::NodeConfig,
 };
+use sim_engine::{Random, low_level::swarm::pick};
 
 use crate::scenario::runbook::ROUND_TRIPS_PER_TIMEOUT;
 

@@ -3,8 +3,8 @@
 //! The *founders* are the initial members. Nodes count from 1, and `Step::Wait` takes milliseconds. A value
 //! that is repeated in a `pick` is more likely, and so is a wider range in a `match` on a random number.
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::ring::Weight;
+use sim_engine::{Random, low_level::swarm::pick};
 
 use super::settings::between;
 use crate::scenario::runbook::{Command, Step};

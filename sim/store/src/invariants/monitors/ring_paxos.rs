@@ -6,12 +6,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::low_level::monitor::Agreement;
 use kv::core::{
     message::{Body, Message, Paxos, TopologyBody},
     ring::{Acceptor, MemberState, Ring},
     types::{Ballot, Epoch, NodeId},
 };
+use sim_engine::low_level::monitor::Agreement;
 
 use super::context::{Checked, Context, adoptable, require};
 

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use harness::low_level::monitor::Journaled;
 use kv::core::{
     env::Entry,
     record::Version,
@@ -13,6 +12,7 @@ use kv::core::{
     time::Timestamp,
     types::{Epoch, Key, NodeId, Slot},
 };
+use sim_engine::low_level::monitor::Journaled;
 
 use super::register_format::Register;
 

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
+use kv::core::{quorum::Level, record::Version};
+use sim_engine::{
     Violation,
     linearizability::{Entry, Verdict, check as search},
 };
-use kv::core::{quorum::Level, record::Version};
 
 use super::key_spec::{KeySpec, Response};
 use crate::{

@@ -1,6 +1,6 @@
 //! The sequential specification of one key under plain and conditional commands. It shares no code with the store.
 
-use harness::{Random, Spec};
+use sim_engine::{Random, Spec};
 
 use crate::scenario::conditional::Op;
 

@@ -41,14 +41,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use harness::{
+use kv::core::{quorum::Level, record::Version, types::NodeId};
+use sim_engine::{
     Outcome, Violation,
     low_level::{
         order::overtaken,
         tally::{Tally, Topic},
     },
 };
-use kv::core::{quorum::Level, record::Version, types::NodeId};
 
 use crate::{
     coverage::Sometimes,

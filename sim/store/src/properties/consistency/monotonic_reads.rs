@@ -1,6 +1,6 @@
 //! P4 monotonic-reads: a quorum read returns a version no older than any earlier quorum read did, across all clients.
 
-use harness::Violation;
+use sim_engine::Violation;
 
 use crate::{
     properties::{

@@ -1,8 +1,8 @@
 //! P8 one-all-overlap: while the ring is unchanged, a read at ONE sees a write at ALL, and a read at ALL sees a write
 //! at ONE. SESSION counts as ONE.
 
-use harness::Violation;
 use kv::core::quorum::Level;
+use sim_engine::Violation;
 
 use crate::{
     exemptions::Exemption,

@@ -1,7 +1,7 @@
 //! P3 quorum-visibility: a quorum read returns every quorum write that was acknowledged before the read started, or a
 //! newer one.
 
-use harness::Violation;
+use sim_engine::Violation;
 
 use crate::{
     properties::{

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Violation, low_level::run::clients::AUDITOR};
 use kv::core::quorum::Level;
+use sim_engine::{Violation, low_level::run::clients::AUDITOR};
 
 use crate::{
     properties::{

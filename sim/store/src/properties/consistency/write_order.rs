@@ -5,7 +5,7 @@
 //! learns no version, and it may have two. An acknowledged write that was reissued is checked with its last version,
 //! which is the one in its reply.
 
-use harness::{Violation, low_level::order::overtaken};
+use sim_engine::{Violation, low_level::order::overtaken};
 
 use crate::{
     properties::{

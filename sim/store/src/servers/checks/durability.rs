@@ -5,10 +5,6 @@
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path, time::Instant};
 
-use harness::{
-    Violation,
-    low_level::{disk::Disk, tally::Topic, world::INVARIANT},
-};
 use kv::{
     core::{
         env::Entry,
@@ -22,6 +18,10 @@ use kv::{
         log::{Log, Settings},
     },
     server::{FsyncedBatch, fsynced, member_dirs, synced_files},
+};
+use sim_engine::{
+    Violation,
+    low_level::{disk::Disk, tally::Topic, world::INVARIANT},
 };
 
 use super::Complaint;

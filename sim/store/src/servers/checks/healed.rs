@@ -4,8 +4,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use harness::Outcome;
 use kv::core::quorum::Level;
+use sim_engine::Outcome;
 use strum::VariantArray as _;
 
 use super::{Complaint, require};

@@ -11,12 +11,12 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use harness::{Violation, low_level::world::INVARIANT};
 use kv::{
     core::message::Body,
     wire::{self, Greeting, Purpose},
 };
 use pipes::{Tap, tap_connections};
+use sim_engine::{Violation, low_level::world::INVARIANT};
 
 use super::resends::Resends;
 use crate::{

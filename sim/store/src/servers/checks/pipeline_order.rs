@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::{Outcome, Violation};
 use kv::core::{quorum::Level, record::Version};
+use sim_engine::{Outcome, Violation};
 
 use crate::{
     properties::catalog::Guarantee,

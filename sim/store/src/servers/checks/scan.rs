@@ -5,7 +5,6 @@ use std::{
     ops::Range,
 };
 
-use harness::Violation;
 use kv::{
     core::{
         env::Failure,
@@ -16,6 +15,7 @@ use kv::{
     resp::command::scan::Cursor,
 };
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use crate::{
     properties::Property,

@@ -5,13 +5,6 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use harness::{
-    Violation,
-    low_level::{
-        tally::{Tally, Topic},
-        world::INVARIANT,
-    },
-};
 use kv::{
     core::{
         record::{Record, Version},
@@ -21,6 +14,13 @@ use kv::{
     },
     node::config::NodeConfig,
     server::Written,
+};
+use sim_engine::{
+    Violation,
+    low_level::{
+        tally::{Tally, Topic},
+        world::INVARIANT,
+    },
 };
 
 use super::{

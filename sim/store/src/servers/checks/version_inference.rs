@@ -17,7 +17,6 @@ use std::{
     ops::RangeInclusive,
 };
 
-use harness::{Outcome, Violation, low_level::world::INVARIANT};
 use kv::{
     core::{
         record::{Record, Version},
@@ -26,6 +25,7 @@ use kv::{
     },
     server::Written,
 };
+use sim_engine::{Outcome, Violation, low_level::world::INVARIANT};
 
 use crate::{
     properties::catalog::Guarantee,

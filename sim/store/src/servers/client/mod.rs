@@ -9,7 +9,6 @@ pub(super) mod workload;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use harness::{Outcome, Violation};
 use kv::{
     core::{
         quorum::Level,
@@ -22,6 +21,7 @@ use madsim::{
     time::timeout,
 };
 use pipes::TcpStream;
+use sim_engine::{Outcome, Violation};
 use tokio::io::AsyncReadExt as _;
 
 use self::{behavior::Behavior, reply_parser::Reply};

@@ -2,7 +2,7 @@
 
 use std::sync::MutexGuard;
 
-use harness::Violation;
+use sim_engine::Violation;
 
 use super::Cluster;
 use crate::servers::{checks::durability::Ledger, coverage::Exemption};

@@ -4,13 +4,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{Violation, low_level::run::LIVENESS};
 use kv::server::lose_power;
 use madsim::{
     rand::{Rng as _, thread_rng},
     runtime::Handle,
     time::{Instant, sleep, sleep_until},
 };
+use sim_engine::{Violation, low_level::run::LIVENESS};
 
 use super::{Cluster, OngoingPause, Outages};
 use crate::{

@@ -10,13 +10,13 @@ use std::{
     time::Duration,
 };
 
-use harness::{Violation, low_level::world::INVARIANT};
 use kv::{
     core::types::NodeId,
     server::{Ended, FatalError, Options, Settings, serve_with},
 };
 use madsim::{runtime::NodeHandle, time::sleep};
 use pipes::{end_process, watch};
+use sim_engine::{Violation, low_level::world::INVARIANT};
 
 use super::refusals;
 use crate::{

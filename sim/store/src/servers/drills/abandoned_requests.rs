@@ -3,9 +3,9 @@
 //! Invariant: no request outlives its client's connection or deadline. One that did could still be reissued above the
 //! client's later writes.
 
-use harness::Violation;
 use madsim::time::sleep;
 use pipes::{OUTSIDE, TcpStream};
+use sim_engine::Violation;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{MARGIN, violated};

@@ -11,13 +11,13 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use harness::{Random, Violation, low_level::swarm::pick};
 use kv::{
     core::ring::{RING_SIZE, slot_of},
     server::Options,
 };
 use madsim::time::{Instant, sleep, timeout};
 use pipes::TcpStream;
+use sim_engine::{Random, Violation, low_level::swarm::pick};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{REACTION_TIMEOUT, expect, process::DrillProcess, violated};

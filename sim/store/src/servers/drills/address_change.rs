@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use harness::Violation;
 use kv::server::{Options, Settings, Start};
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use super::{cloned_disk::copy_directory, expect, process::DrillProcess, violated};
 use crate::servers::{

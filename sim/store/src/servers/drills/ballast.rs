@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use harness::Violation;
 use kv::core::{
     quorum::Level,
     ring::{RING_SIZE, Ring, slot_of},
     types::{NodeId, Slot},
 };
+use sim_engine::Violation;
 
 use crate::{
     generate::capacity::{BALLAST_KEYS, BALLAST_RECORD_BYTES},

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::{resp::error::MAX_CLIENTS_REACHED, server::Options};
 use madsim::time::timeout;
 use pipes::TcpStream;
+use sim_engine::Violation;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{REACTION_TIMEOUT, expect, process::DrillProcess};

@@ -2,8 +2,8 @@
 //!
 //! Invariant: the member stops answering PONG, no node's slot table sends clients to it, and it holds up a rolling restart.
 
-use harness::Violation;
 use serde_json::Value;
+use sim_engine::Violation;
 
 use super::expect;
 use crate::servers::{

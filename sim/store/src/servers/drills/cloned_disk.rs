@@ -6,8 +6,8 @@
 
 use std::{cell::RefCell, fs, io, path::Path};
 
-use harness::Violation;
 use kv::server::{Options, Settings};
+use sim_engine::Violation;
 
 use super::{expect, process::DrillProcess, violated};
 use crate::servers::{

@@ -3,7 +3,7 @@
 //! Invariant (P19): the replies, and the value that remains, are those of some order of the commands. Every command of a
 //! round is sent before any has a reply, so each order respects real time.
 
-use harness::Violation;
+use sim_engine::Violation;
 
 use crate::servers::{
     Run,

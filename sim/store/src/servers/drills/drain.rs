@@ -4,9 +4,9 @@
 
 use std::io;
 
-use harness::{Violation, low_level::tally::Topic};
 use madsim::time::{sleep, timeout};
 use pipes::TcpStream;
+use sim_engine::{Violation, low_level::tally::Topic};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{REACTION_TIMEOUT, violated};

@@ -2,11 +2,11 @@
 //!
 //! Invariant: the remaining member serves alone, with the records that it holds, and also after a restart.
 
-use harness::Violation;
 use kv::{
     core::quorum::Level,
     server::{Durability, Options},
 };
+use sim_engine::Violation;
 
 use super::{process::DrillProcess, violated};
 use crate::servers::Run;

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use harness::{Violation, low_level::tally::Topic};
 use kv::server::Options;
 use madsim::time::sleep;
+use sim_engine::{Violation, low_level::tally::Topic};
 
 use super::{REACTION_TIMEOUT, expect, numeric_field, process::DrillProcess, violated};
 use crate::{

@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::{
     core::time::Micros,
     server::{Options, Settings},
 };
+use sim_engine::Violation;
 
 use super::{process::DrillProcess, violated};
 use crate::servers::{

@@ -23,11 +23,11 @@ mod restore;
 
 use std::time::Duration;
 
-use harness::{
+use madsim::time::{Instant, sleep};
+use sim_engine::{
     Violation,
     low_level::{tally::Topic, world::INVARIANT},
 };
-use madsim::time::{Instant, sleep};
 
 use super::{
     POLL_INTERVAL, Run,

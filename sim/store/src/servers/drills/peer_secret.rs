@@ -4,8 +4,8 @@
 
 use std::fs;
 
-use harness::Violation;
 use kv::server::{Options, Settings, Start};
+use sim_engine::Violation;
 
 use super::{expect, process::DrillProcess, violated};
 use crate::servers::{

@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::{
     core::{quorum::Level, time::Micros},
     server::Options,
 };
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use super::{expect, numeric_field, process::DrillProcess, violated};
 use crate::servers::{Run, checks::require};

@@ -3,7 +3,6 @@
 //! Invariant: a restored record replaces no newer write, is not from the future, and resurrects no key whose tombstone has been
 //! purged.
 
-use harness::Violation;
 use kv::{
     core::{
         quorum::Level,
@@ -11,6 +10,7 @@ use kv::{
     },
     server::Options,
 };
+use sim_engine::Violation;
 
 use super::{expect, process::DrillProcess};
 use crate::{

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use harness::{
+use kv::core::time::Micros;
+use sim_engine::{
     Random,
     low_level::{fault::FaultKind, swarm::pick},
 };
-use kv::core::time::Micros;
 
 use crate::{
     scenario::{ChangeKind, FullMemory, Ignored, MovedAddress, Scenario, Storage, Upgrade},

@@ -9,9 +9,9 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::{ring::Ring, types::NodeId};
 use madsim::time::{Instant, sleep};
+use sim_engine::{Random, Violation, low_level::swarm::pick};
 
 use super::draw::FILLER_BYTES;
 use crate::{

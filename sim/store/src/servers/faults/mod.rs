@@ -18,16 +18,16 @@ use std::{
     time::Duration,
 };
 
-use harness::low_level::{
-    fault::{Fault, FaultKind},
-    tally::Topic,
-};
 use madsim::{
     rand::{Rng as _, random, thread_rng},
     task::{JoinHandle, spawn},
     time::Instant,
 };
 use pipes::{Link, Network, OUTSIDE};
+use sim_engine::low_level::{
+    fault::{Fault, FaultKind},
+    tally::Topic,
+};
 
 use super::{
     cluster::{Cluster, machine},

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::{core::quorum::Level, wire::OLDEST_PROTOCOL};
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use crate::{
     scenario::Upgrade,

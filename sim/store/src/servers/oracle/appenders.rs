@@ -8,12 +8,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::quorum::Level;
 use madsim::{
     task::{JoinHandle, spawn},
     time::sleep,
 };
+use sim_engine::{Random, Violation, low_level::swarm::pick};
 
 use super::{
     Oracle, REPLY_TIMEOUT,

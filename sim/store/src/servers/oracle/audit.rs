@@ -7,11 +7,11 @@
 
 use std::time::Duration;
 
-use harness::{
+use madsim::time::sleep;
+use sim_engine::{
     Violation,
     low_level::{run::LIVENESS, swarm::pick},
 };
-use madsim::time::sleep;
 
 use super::{
     Oracle,

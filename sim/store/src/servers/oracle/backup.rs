@@ -5,9 +5,9 @@
 
 use std::{collections::BTreeMap, fmt, ops::RangeInclusive, time::Duration};
 
-use harness::Violation;
 use kv::{core::ring::RING_SIZE, resp::command::MAX_LISTED_RECORDS};
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use super::{
     Oracle,

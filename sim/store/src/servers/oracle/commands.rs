@@ -4,7 +4,6 @@
 //! expects no reply. An entry that is repeated in a list for `pick` is drawn more often. No member has the id
 //! `n9999`.
 
-use harness::low_level::swarm::pick;
 use kv::{
     core::{quorum::Level, ring::RING_SIZE, time::Timestamp},
     resp::{
@@ -17,6 +16,7 @@ use kv::{
         ttl::Unit,
     },
 };
+use sim_engine::low_level::swarm::pick;
 
 use super::{
     Oracle,

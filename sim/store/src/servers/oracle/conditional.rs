@@ -4,7 +4,6 @@
 //! The map is the oracle's model of its other keys. A step is a command with its expected reply. A script has one
 //! command on each line, in which `KEY` stands for its key.
 
-use harness::Violation;
 use kv::{
     core::ring::RING_SIZE,
     resp::table::{
@@ -12,6 +11,7 @@ use kv::{
         verb::{ScriptVerb as Script, UpdateVerb as Update},
     },
 };
+use sim_engine::Violation;
 
 use super::{
     KEY_MARK, Oracle,

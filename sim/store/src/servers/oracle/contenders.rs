@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use harness::{Random, Violation, low_level::swarm::pick};
 use madsim::{task::spawn, time::sleep};
+use sim_engine::{Random, Violation, low_level::swarm::pick};
 
 use super::{
     KEY_MARK, REPLY_TIMEOUT,

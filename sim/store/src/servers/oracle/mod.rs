@@ -32,10 +32,6 @@ use std::{
     time::Duration,
 };
 
-use harness::{
-    Random, Violation,
-    low_level::{swarm::pick, tally::Topic},
-};
 use kv::{
     core::{
         quorum::Level,
@@ -44,6 +40,10 @@ use kv::{
     resp::table::{Lookup, spec::CommandSpec},
 };
 use madsim::time::sleep;
+use sim_engine::{
+    Random, Violation,
+    low_level::{swarm::pick, tally::Topic},
+};
 
 use self::{
     claims::Claims,

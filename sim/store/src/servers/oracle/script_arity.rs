@@ -1,7 +1,7 @@
 //! The audit of the commands in scripts: one with a wrong number of arguments is rejected.
 
-use harness::Violation;
 use kv::resp::table::COMMANDS;
+use sim_engine::Violation;
 
 use super::{Oracle, step::Step};
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use harness::{Violation, low_level::swarm::pick};
 use madsim::time::sleep;
+use sim_engine::{Violation, low_level::swarm::pick};
 
 use super::{
     Oracle,

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::quorum::Level;
 use madsim::time::{sleep, timeout};
 use pipes::TcpStream;
+use sim_engine::{Random, low_level::swarm::pick};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::step::Step;

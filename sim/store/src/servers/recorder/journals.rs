@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use harness::low_level::annotation::Annotation;
 use kv::core::env::Entry;
+use sim_engine::low_level::annotation::Annotation;
 
 use crate::text::entries;
 

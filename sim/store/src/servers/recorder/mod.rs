@@ -19,7 +19,9 @@ use std::{
     time::SystemTime,
 };
 
-use harness::{
+use kv::core::quorum::Level;
+use madsim::time::Instant;
+use sim_engine::{
     Outcome, Violation,
     low_level::{
         log::StoryEvents,
@@ -27,8 +29,6 @@ use harness::{
         tally::{Tally, Topic},
     },
 };
-use kv::core::quorum::Level;
-use madsim::time::Instant;
 
 pub use self::journals::JournalEvent;
 use self::{journals::Journal, pipelines::Pipeline};

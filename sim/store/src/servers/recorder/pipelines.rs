@@ -1,6 +1,6 @@
 //! Pipelines: operations that a client sends on one connection without waiting for replies.
 
-use harness::{Violation, low_level::log::StoryEvents};
+use sim_engine::{Violation, low_level::log::StoryEvents};
 
 use crate::system::{Done, Happened, Store};
 
@@ -55,8 +55,8 @@ pub fn narrate(
 
 #[cfg(test)]
 mod tests {
-    use harness::Outcome;
     use kv::core::quorum::Level;
+    use sim_engine::Outcome;
 
     use super::*;
     use crate::scenario::Action;

@@ -9,9 +9,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::Violation;
 use kv::core::{ring::MemberState, types::NodeId};
 use madsim::time::sleep;
+use sim_engine::Violation;
 
 use super::{
     layout::{Layout, Members, names},

@@ -4,11 +4,11 @@
 //! a command, and `me` is its member. An order is a command that it may have accepted. The cluster is quiet if nothing
 //! has happened since it was found healthy. The ballast is the data that fills its memory.
 
-use harness::Violation;
 use kv::core::{
     ring::{Change, MemberState},
     types::{Limits, NodeId},
 };
+use sim_engine::Violation;
 
 use super::{
     layout::{Layout, Members},

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::core::ring::MemberState;
 use madsim::time::Instant;
+use sim_engine::Violation;
 
 use super::{
     layout::{Cause, Layout, Members, names},

@@ -24,9 +24,9 @@ mod transitions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use harness::Violation;
 use kv::core::types::Epoch;
 use madsim::task::spawn;
+use sim_engine::Violation;
 
 use self::{
     layout::{Layout, Members},

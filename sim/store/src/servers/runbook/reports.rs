@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use harness::Violation;
 use kv::core::{quorum::Level, ring::MemberState, types::NodeId};
 use serde_json::{Value, json};
+use sim_engine::Violation;
 
 use super::{
     inspection::Deviation,

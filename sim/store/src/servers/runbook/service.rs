@@ -7,12 +7,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use harness::Violation;
 use kv::core::{time::Timestamp, types::NodeId};
 use madsim::{
     task::{JoinHandle, spawn},
     time::{Instant, sleep},
 };
+use sim_engine::Violation;
 
 use super::{
     load::{COUNTER, Writes, pipeline, text, text_at},

@@ -5,10 +5,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use harness::low_level::tally::Topic;
 use kv::core::types::NodeId;
 use madsim::time::Instant;
 use serde_json::Value;
+use sim_engine::low_level::tally::Topic;
 
 use super::{
     layout::{Layout, Members},

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use harness::Violation;
 use kv::core::{quorum::Level, ring::Weight};
 use madsim::time::{Instant, sleep};
+use sim_engine::Violation;
 
 use super::{
     load::pipeline,

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 
-use harness::Violation;
 use kv::core::{
     ring::{
         MemberState::{Active, Evicted, Joining, Leaving},
@@ -15,6 +14,7 @@ use kv::core::{
     },
     types::NodeId,
 };
+use sim_engine::Violation;
 
 use super::{
     balance::imbalance,

@@ -1,14 +1,14 @@
 //! A cluster that holds records but serves no clients.
 
-use harness::low_level::{
-    scenario::version::FileVersion,
-    world::network::{Link, Network},
-};
 use kv::{
     core::{quorum::Level, ring::RING_SIZE, time::Micros},
     node::config::NodeConfig,
 };
 use sim::scenario::{Action, Cluster, Operation, Scenario, Tuning, World};
+use sim_engine::low_level::{
+    scenario::version::FileVersion,
+    world::network::{Link, Network},
+};
 
 const REPLICATION: usize = 3;
 /// The length of the run before its final requests.

@@ -9,17 +9,17 @@ use std::{
     cell::RefCell, collections::BTreeMap, fmt::Write as _, fs, path::Path, rc::Rc, sync::Mutex,
 };
 
-use harness::low_level::{
-    fault::{Fault, FaultKind},
-    sweep::{Sweep, sweep},
-    tally::Topic,
-};
 use kv::core::{quorum::Level, shard::Bounds, time::Micros};
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run_metered,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::ConditionalOp},
     system::Verdict,
+};
+use sim_engine::low_level::{
+    fault::{Fault, FaultKind},
+    sweep::{Sweep, sweep},
+    tally::Topic,
 };
 
 use self::idle::idle;

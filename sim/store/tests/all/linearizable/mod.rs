@@ -9,7 +9,6 @@ mod testers;
 use sim::text::as_text::AsText as _;
 use std::{cell::Cell, collections::BTreeMap};
 
-use harness::low_level::tally::Tally;
 use histories::{apply, change, indices_where, plan, true_history};
 use kv::core::{record::Version, time::Timestamp, types::NodeId};
 use proptest::{
@@ -21,6 +20,7 @@ use sim::{
     scenario::Action,
     system::{Answer, Done, Outcome},
 };
+use sim_engine::low_level::tally::Tally;
 
 /// Number of histories given to both checkers.
 const CASES: u32 = 20_000;

@@ -2,15 +2,15 @@
 
 use std::process::Command;
 
-use harness::low_level::{
-    fault::{Fault, FaultKind},
-    scenario::script::{ScriptStep as Step, Wire},
-};
 use kv::core::{quorum::Level, time::Micros};
 use sim::{
     generate::{self, Fixed},
     runner::nodes::run,
     scenario::{Action, ChangeAsked, ChangeKind, Operation, Scenario, conditional::ConditionalOp},
+};
+use sim_engine::low_level::{
+    fault::{Fault, FaultKind},
+    scenario::script::{ScriptStep as Step, Wire},
 };
 
 #[test]
@@ -357,7 +357,7 @@ fn saved_plan_repeats_its_aimed_run() {
     let world = sim::runner::World::Node;
     let mut aimed = 0;
     for seed in 0..30 {
-        let plan = harness::low_level::aimed::plan(generate::focus::scenario(seed));
+        let plan = sim_engine::low_level::aimed::plan(generate::focus::scenario(seed));
         let saved = sim::scenario::Plan::parse(&world.pinned(&plan).text()).unwrap();
         assert_eq!(world.run_plan(&saved, false).hash, world.run_plan(&plan, false).hash, "{seed}");
         aimed += usize::from(saved.planned_faults().len() > plan.planned_faults().len());

@@ -2,13 +2,13 @@
 
 mod shards;
 
-use harness::low_level::sweep::{Sweep, sweep};
 use kv::core::{quorum::Level, time::Micros};
 use sim::{
     coverage::gates,
     generate::{self, Fixed},
     runner::nodes::run,
 };
+use sim_engine::low_level::sweep::{Sweep, sweep};
 
 /// The first part of the mix does the same with a mix of levels.
 #[test]

@@ -8,15 +8,15 @@ use std::{
     process::{Command, Output},
 };
 
-use harness::{
+use serde_json::Value;
+use sim::runner::World;
+use sim_engine::{
     Violation,
     low_level::{
         shard,
         sweep::{Failed, Sweep, SweepResult},
     },
 };
-use serde_json::Value;
-use sim::runner::World;
 use source_checks::documents;
 use tempfile::{TempDir, tempdir};
 

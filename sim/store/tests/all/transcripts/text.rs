@@ -2,7 +2,6 @@
 
 use std::{fmt::Write as _, ops::Range};
 
-use harness::low_level::system::System as _;
 use kv::core::{
     conditional::{RegisterBody, RegisterMessage},
     env::{Entry, Reply, Request},
@@ -18,6 +17,7 @@ use sim::{
     },
     text::versions::{relative_ms, true_time},
 };
+use sim_engine::low_level::system::System as _;
 
 const LEGEND: &str = "Times are in milliseconds, and a version is TIME@NODE. A message appears when it is sent, and takes 1 ms.\n\
                       Probes of clocks and latency are left out.\n";

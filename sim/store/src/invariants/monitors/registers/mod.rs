@@ -9,7 +9,6 @@ mod contents;
 mod proposer;
 mod retention;
 
-use harness::low_level::monitor::{Agreement, Monotonic};
 use kv::core::{
     conditional::Command,
     env::Entry,
@@ -18,6 +17,7 @@ use kv::core::{
     time::Timestamp,
     types::{Key, NodeId, Slot},
 };
+use sim_engine::low_level::monitor::{Agreement, Monotonic};
 
 use self::{
     acceptor::Acceptors,

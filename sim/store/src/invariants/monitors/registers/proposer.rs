@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use harness::low_level::monitor::Agreement;
 use kv::core::{
     env::Reply,
     record::{Record, Version},
@@ -17,6 +16,7 @@ use kv::core::{
     time::Timestamp,
     types::{Key, NodeId, Slot},
 };
+use sim_engine::low_level::monitor::Agreement;
 
 use super::{contents::check_extends, retention::Retention};
 use crate::invariants::{

@@ -10,7 +10,6 @@ mod steps;
 
 use std::collections::BTreeMap;
 
-use harness::Violation;
 use kv::{
     core::{
         ring::Ring,
@@ -19,6 +18,7 @@ use kv::{
     server::Options,
 };
 use madsim::time::{Instant, sleep};
+use sim_engine::Violation;
 
 use super::{REACTION_TIMEOUT, ballast::Ballast, violated};
 use crate::{

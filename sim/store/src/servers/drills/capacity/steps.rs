@@ -3,7 +3,6 @@
 //! A `node` is the number of a host, and a [`NodeId`] is the member that runs on it. A node's `mates` are the running
 //! members of its zone, including itself. A ring is *joint* while a change is in progress.
 
-use harness::Violation;
 use kv::{
     core::{
         ring::{Ring, Weight, Zone},
@@ -12,6 +11,7 @@ use kv::{
     server::Options,
 };
 use madsim::time::Instant;
+use sim_engine::Violation;
 
 use super::Session;
 use crate::{

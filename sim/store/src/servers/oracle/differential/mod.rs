@@ -18,13 +18,13 @@ use std::{
     time::Duration,
 };
 
-use harness::{Random, Violation, low_level::swarm::pick};
 use kv::core::{quorum::Level, ring::RING_SIZE};
 use madsim::{
     task::{JoinHandle, spawn},
     time::sleep,
 };
 use redis_model::Time;
+use sim_engine::{Random, Violation, low_level::swarm::pick};
 
 use self::{
     generator::{Action, Generator},

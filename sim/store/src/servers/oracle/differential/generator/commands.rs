@@ -3,7 +3,7 @@
 //! A command is a line of words, in which `KEY` stands for the modeled key and `OTHER` for another. An option starts
 //! with its separating space. The numbers in a match on `below` are only weights, and so are repeated choices.
 
-use harness::low_level::swarm::pick;
+use sim_engine::low_level::swarm::pick;
 
 use super::{Domain, Generator};
 use crate::servers::oracle::differential::{model::LONG_TTL_MS, strings::READS};

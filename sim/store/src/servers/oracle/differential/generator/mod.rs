@@ -9,8 +9,8 @@ mod transactions;
 
 use std::time::Duration;
 
-use harness::{Random, low_level::swarm::pick};
 use kv::core::{quorum::Level, ring::RING_SIZE};
+use sim_engine::{Random, low_level::swarm::pick};
 
 use super::{
     model::{LONG_TTL_MS, Settings, is_plain_write},

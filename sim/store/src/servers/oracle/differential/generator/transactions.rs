@@ -3,7 +3,7 @@
 //! Two connections take turns on one key, for which `KEY` stands; `OTHER` is another key. To send a command here is to
 //! append it to their plan. The numbers in a match on `below` are only weights.
 
-use harness::low_level::swarm::pick;
+use sim_engine::low_level::swarm::pick;
 
 use super::Generator;
 
