@@ -76,6 +76,7 @@
 //! | To build | Use |
 //! | --- | --- |
 //! | Another kind of node | [`guest`] |
+//! | A search that suits that kind | [`policy`] |
 //! | A command line | [`arguments`], [`interrupt`], [`reporting`], [`sharding`], and a [`Conclusion`] for its exit code |
 //! | A runner of your own | [`watchdog`] |
 //! | Replacements for the C library's clocks | [`ambient`] |
@@ -93,6 +94,7 @@ mod generate;
 #[cfg(feature = "model")]
 mod model;
 pub mod node;
+pub mod policy;
 mod runner;
 mod sim;
 mod verdict;
@@ -162,7 +164,7 @@ pub mod interrupt {
 
 /// The formats and the display that the commands of `orrery-sim` share.
 pub mod reporting {
-    pub use crate::util::{
+    pub use sim_engine::util::{
         junit, markup,
         status_line::{Status, StatusLine},
     };

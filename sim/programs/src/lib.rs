@@ -58,8 +58,11 @@ mod instance;
 pub mod operations;
 mod program;
 pub mod protocol;
+mod search;
 mod web;
 
+#[doc(hidden)]
+pub use self::search::SEARCH;
 pub use self::{
     instance::task::{Action, Check},
     program::{Program, ProgramNode, Restart, cluster},

@@ -63,11 +63,11 @@ const LAYERS: [(&str, &str, &str); 15] = [
         "",
         "util < check input < disk record specs < interface workload < events < world < run < story < explore platform < register < low_level",
     ),
-    ("sim/harness/src", "", "node < generate verdict < runner < model sim"),
+    ("sim/harness/src", "", "node < generate verdict < runner < model sim < policy"),
     (
         "sim/programs/src",
         "",
-        "exec flaky operations < protocol < web < instance < program < config < cli",
+        "exec flaky operations search < protocol < web < instance < program < config < cli",
     ),
     (
         "sim/flaky/src",

@@ -17,8 +17,7 @@ use std::{fmt::Write as _, path::Path};
 
 use serde_json::{Value, json};
 
-pub use self::abridge::COMMAND;
-pub use self::abridge::COMMAND_RESULT;
+pub use self::abridge::{COMMAND, COMMAND_RESULT};
 use self::{
     abridge::{Lines, NECESSARY},
     lines::{is_about_progress, lines},
@@ -26,7 +25,7 @@ use self::{
 };
 use crate::{
     events::annotation::Annotation,
-    input::scenario::{Setup as _, StoryStyle},
+    input::scenario::Setup as _,
     interface::system::ScenarioOf,
     record::history::Outcome,
     run::{Verdict, clients::AUDITOR},
@@ -70,8 +69,10 @@ pub fn timed_lines<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> Vec<(u64, String)> {
-    let story = timeline::program_story(&origin::<S>(file, scenario), scenario, verdict, width);
-    let line_of = |row: timeline::Row| (row.at_us, row.text.replace([TIED, '\n'], " "));
+    let Some(selector) = S::selector(scenario) else { return Vec::new() };
+    let story =
+        timeline::program_story(selector, &origin::<S>(file, scenario), scenario, verdict, width);
+    let line_of = |row: timeline::selector::Row| (row.at_us, row.text.replace([TIED, '\n'], " "));
     let mut lines = Vec::from_iter(story.rows.into_iter().map(line_of));
 
     if let Some(violation) = &verdict.violation {
@@ -97,8 +98,8 @@ fn format_story<S: HasNarrator>(
     verdict: &Verdict<S>,
     width: usize,
 ) -> String {
-    if scenario.cluster.story_style() == StoryStyle::Causes {
-        return timeline::program_story(origin, scenario, verdict, width).text;
+    if let Some(selector) = S::selector(scenario) {
+        return timeline::program_story(selector, origin, scenario, verdict, width).text;
     }
 
     let mut narrator = S::Narrator::new(verdict);

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::timeline::selector::Selector;
 use crate::{
     input::scenario::Action as _,
-    interface::system::RecordedOperationOf,
+    interface::system::{RecordedOperationOf, ScenarioOf},
     run::{Verdict, property::HasProperties},
 };
 
@@ -18,6 +19,12 @@ pub trait HasNarrator: HasProperties {
     const CHANGE: &str = "change";
     /// The phrase that follows the stale node's name in a story's header.
     const BEHIND: &str = "is kept stale until the faults are healed";
+
+    /// Returns the selector of the story, if the cluster's style is that of causes.
+    #[doc(hidden)]
+    fn selector(_: &ScenarioOf<Self>) -> Option<&'static dyn Selector> {
+        None
+    }
 
     /// Returns the label of a property in a story, such as its number followed by a descriptive name.
     fn property_label(property: &str) -> String {

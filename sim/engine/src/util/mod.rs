@@ -11,7 +11,7 @@ pub mod markup;
 pub mod names;
 pub mod panics;
 pub mod random;
-pub(crate) mod readable;
+pub mod readable;
 pub mod sort;
 pub mod status_line;
 pub mod text;

@@ -98,7 +98,7 @@ fn embedded_texts(bytes: &[u8]) -> Vec<&str> {
 }
 
 /// Returns a log line without its timestamp. Of a JSON object, the message comes first.
-pub(crate) fn log_line(line: &str) -> String {
+pub fn log_line(line: &str) -> String {
     if let Some(text) = serde_json::from_str(line).ok().and_then(structured) {
         return one_line(&text);
     }

@@ -205,7 +205,7 @@ pub fn truncated(text: String) -> String {
     truncated_to(text, MAX_CHARS)
 }
 
-pub(crate) fn truncated_to(mut text: String, max_chars: usize) -> String {
+pub fn truncated_to(mut text: String, max_chars: usize) -> String {
     if let Some((end, _)) = text.char_indices().nth(max_chars) {
         text.truncate(end);
         text.push('…');

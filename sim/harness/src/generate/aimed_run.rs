@@ -197,7 +197,7 @@ impl Settings {
     }
 
     /// Keeps some nodes down or cut off after healing.
-    pub(super) fn keep_nodes_cut_off(&self, plan: &mut Plan, random: &mut Random) {
+    pub fn keep_nodes_cut_off(&self, plan: &mut Plan, random: &mut Random) {
         plan.cut_off = cut_off_nodes(&plan.cluster.layout(), random);
         plan.extension.cut_off_is_down = self.allows(FaultName::Crash)
             && (random.random_bool(0.5) || !self.allows(FaultName::Partition));

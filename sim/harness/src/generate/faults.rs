@@ -59,7 +59,7 @@ pub(super) fn add_node_faults(plan: &mut Plan, checks: &Checks) {
 }
 
 /// Adds each of these faults that is a condition, in its share of the runs.
-pub(super) fn add_conditions(plan: &mut Plan, faults: impl Iterator<Item = FaultName>) {
+pub fn add_conditions(plan: &mut Plan, faults: impl Iterator<Item = FaultName>) {
     let for_us = plan.heal_at_ms * 1_000;
     for fault in faults {
         if let Source::Condition { kind, share } = source(fault)

@@ -3,8 +3,7 @@
 //! `settings` generates the first run of a seed, and calls the others.
 
 pub(crate) mod aimed_run;
-mod faults;
-pub(crate) mod programs;
+pub(crate) mod faults;
 pub(crate) mod role_plans;
 pub(crate) mod settings;
 pub(crate) mod steering;

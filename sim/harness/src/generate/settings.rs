@@ -30,7 +30,7 @@ use crate::node::{
 
 /// The ranges of fsync latency that seeds choose from, in microseconds. Slow disks widen the window in which a crash loses
 /// records.
-pub(super) const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
+pub const SYNC_US: [(u64, u64); 3] = [(100, 1_000), (100, 10_000), (5_000, 80_000)];
 
 /// The share of the runs in which streams fail after a short silence. Few outages outlast the timeout of Linux, so only these
 /// runs test what a system does when a connection times out.
@@ -41,31 +41,39 @@ const HOT_SHARE: f64 = 0.75;
 
 /// The settings from which each seed's scenario is generated.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub struct Settings {
     pub(crate) nodes: RangeInclusive<u32>,
-    pub(crate) clients: u32,
-    pub(crate) operations: u32,
-    pub(crate) load_ms: u64,
-    pub(crate) warm_up_ms: u64,
+    /// The number of clients.
+    pub clients: u32,
+    /// The number of requests in a run.
+    pub operations: u32,
+    /// The duration of the requests and the faults.
+    pub load_ms: u64,
+    /// The time before those begin.
+    pub warm_up_ms: u64,
     pub(crate) client_timeout_us: u64,
-    pub(crate) max_latency_us: u64,
+    /// The maximum latency of a link.
+    pub max_latency_us: u64,
     pub(crate) disabled_faults: Vec<FaultName>,
     /// The optional faults that are on.
     pub(crate) enabled_faults: Vec<FaultName>,
     pub(crate) drift_ppm: u32,
     /// The day on which the runs of programs start.
-    pub(crate) date: Option<Date>,
+    pub date: Option<Date>,
     pub(crate) ordered_links: bool,
     pub(crate) keepalive: bool,
     /// Whether all runs have the short timeout of streams, or none, if the test has chosen.
-    pub(crate) short_stream_timeout: Option<bool>,
+    pub short_stream_timeout: Option<bool>,
     pub(crate) strict_disks: bool,
     /// Whether the runs have no fault at all.
-    pub(crate) is_fault_free: bool,
+    pub is_fault_free: bool,
     pub(crate) clock_jumps: bool,
-    pub(crate) message_loss: bool,
-    pub(crate) message_duplication: bool,
-    pub(crate) steering: Steering,
+    /// Whether links may lose messages.
+    pub message_loss: bool,
+    /// Whether links may duplicate messages.
+    pub message_duplication: bool,
+    /// The options and the measurements that only programs have.
+    pub steering: Steering,
 }
 
 impl Default for Settings {
@@ -96,13 +104,13 @@ impl Default for Settings {
 }
 
 /// Returns the seed of the scenario of an aimed run. Each part of the scenario hashes it into a stream of its own.
-pub(super) fn aimed_seed(seed: u64, round: u32) -> u64 {
+pub fn aimed_seed(seed: u64, round: u32) -> u64 {
     seed ^ (u64::from(round) << 40)
 }
 
 impl Settings {
     /// Generates one run of a seed of state machines or services. Round 0 has faults at random times, and later rounds aim them.
-    pub(crate) fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
+    pub fn plan(&self, seed: u64, round: u32, checks: &Checks) -> Plan {
         let plan = if round == 0 {
             self.scenario(seed, checks).into()
         } else {
@@ -130,10 +138,15 @@ impl Settings {
         Some(self.with_platform(self.long_outage(aimed_seed(seed, round), outage_ms, checks)?))
     }
 
+    fn with_platform(&self, mut plan: Plan) -> Plan {
+        self.add_platform(&mut plan);
+        self.finish(plan)
+    }
+
     /// Adds the settings that all runs share.
-    pub(super) fn with_platform(&self, mut plan: Plan) -> Plan {
+    pub fn add_platform(&self, plan: &mut Plan) {
         plan.cluster.without_keepalive = !self.keepalive;
-        plan.cluster.short_stream_timeout = self.has_short_stream_timeout(&plan);
+        plan.cluster.short_stream_timeout = self.has_short_stream_timeout(plan);
 
         if self.drift_ppm > 0 {
             let mut random = Random::new(plan.seed, "drift");
@@ -151,10 +164,12 @@ impl Settings {
         plan.cluster.ordered_disks = !self.strict_disks;
 
         if self.is_fault_free {
-            remove_faults(&mut plan);
+            remove_faults(plan);
         }
+    }
 
-        self.add_tasks(&mut plan);
+    /// Puts the warm-up before a complete plan, and fits its faults to the roles.
+    pub fn finish(&self, mut plan: Plan) -> Plan {
         add_warm_up(&mut plan, self.warm_up_ms);
         fit_to_roles(&mut plan);
         plan
@@ -174,7 +189,7 @@ impl Settings {
     }
 
     /// Returns whether a type of fault is on.
-    pub(crate) fn allows(&self, fault: FaultName) -> bool {
+    pub fn allows(&self, fault: FaultName) -> bool {
         (fault.row().default == ByDefault::On || self.enabled_faults.contains(&fault))
             && !self.disabled_faults.contains(&fault)
             && fault.row().prerequisites.iter().all(|prerequisite| self.meets(*prerequisite))
@@ -199,7 +214,7 @@ impl Settings {
     }
 
     /// Draws the nodes, the disks and the time of day of a seed.
-    pub(super) fn cluster(&self, seed: u64, checks: &Checks) -> Cluster {
+    pub fn cluster(&self, seed: u64, checks: &Checks) -> Cluster {
         let mut random = Random::new(seed, "cluster");
         let default_nodes = random.random_range(self.nodes.clone());
         let sync_us = swarm::pick(&SYNC_US, &mut random);
@@ -226,7 +241,7 @@ impl Settings {
     }
 
     /// Generates a seed's requests and administrative steps, as a scenario without faults.
-    pub(super) fn load(&self, seed: u64, cluster: Cluster, network: Network) -> Scenario {
+    pub fn load(&self, seed: u64, cluster: Cluster, network: Network) -> Scenario {
         let checks = &cluster.checks;
 
         // On average, half of a client's time goes to thinking, and the rest is left for the requests.
@@ -279,7 +294,7 @@ impl Settings {
     }
 
     /// Keeps a link within the test's limits on latency, loss and duplicates.
-    pub(super) fn restrict_link(&self, link: &mut Link) {
+    pub fn restrict_link(&self, link: &mut Link) {
         let (min, max) = link.latency_us;
         link.latency_us = (min.min(self.max_latency_us), max.min(self.max_latency_us));
         // On an ordered link, each loss takes all messages in flight with it.

@@ -24,11 +24,16 @@ const MAX_LENGTH_MS: u64 = 120_000;
 
 /// A way to take a node out of service. A test can weigh each.
 #[derive(Clone, Copy, PartialEq, strum::VariantArray)]
-pub(super) enum Outage {
+pub enum Outage {
+    /// The machine loses what it has not made durable.
     PowerFailure,
+    /// The processes end at once, and the machine keeps its writes.
     Kill,
+    /// The processes are requested to stop.
     GracefulStop,
+    /// The node is cut off from others.
     Partition,
+    /// The processes do not run.
     Pause,
 }
 
@@ -44,35 +49,44 @@ impl From<Outage> for FaultName {
     }
 }
 
+/// The options that shape the runs of programs, and the measurements of their rehearsal.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Steering {
-    /// Whether each seed chooses its duration, and its numbers of requests and of clients.
-    pub(crate) varies_duration: bool,
-    pub(crate) varies_requests: bool,
-    pub(crate) varies_clients: bool,
+pub struct Steering {
+    /// Whether each seed chooses its duration.
+    pub varies_duration: bool,
+    /// Whether each seed chooses its number of requests.
+    pub varies_requests: bool,
+    /// Whether each seed chooses its number of clients.
+    pub varies_clients: bool,
     /// Whether most requests take the key or the arguments of the previous one. Each run chooses that.
-    pub(crate) has_hot_values: bool,
-    pub(crate) has_fixed_keys: bool,
-    /// The length of a round, and that of an outage, if the test sets them.
-    pub(crate) round_ms: Option<u64>,
-    pub(crate) outage_ms: Option<RangeInclusive<u64>>,
-    pub(crate) weights: Vec<(String, u32)>,
+    pub has_hot_values: bool,
+    /// Whether a run keeps its first keys.
+    pub has_fixed_keys: bool,
+    /// The length of a round, if the test sets it.
+    pub round_ms: Option<u64>,
+    /// The lengths of outages, if the test sets them.
+    pub outage_ms: Option<RangeInclusive<u64>>,
+    /// The names of outages, with the weights that the test has given them.
+    pub weights: Vec<(String, u32)>,
     /// The number of nodes that may lose power in one run, if that is limited.
-    pub(crate) power_failure_nodes: Option<u32>,
-    /// The longest time for which the rehearsal's cluster did not serve after a fault, and the sites that it has passed.
-    pub(crate) recovery_ms: u64,
-    pub(crate) sites: BTreeSet<RoleSite>,
+    pub power_failure_nodes: Option<u32>,
+    /// The longest time for which the rehearsal's cluster did not serve after a fault.
+    pub recovery_ms: u64,
+    /// The sites that the rehearsal has passed.
+    pub sites: BTreeSet<RoleSite>,
     /// The length of the wake of each action, and of an outage in each role, in microseconds.
-    pub(crate) wakes: BTreeMap<Occasion, u64>,
-    pub(crate) costs: Costs,
+    pub wakes: BTreeMap<Occasion, u64>,
+    /// The work that the programs do for each part of a run.
+    pub costs: Costs,
     /// The latency of a request without faults, in microseconds.
-    pub(crate) latency_us: u64,
+    pub latency_us: u64,
     /// The number of requests that it can serve, one at a time, within the time limit of a final read.
-    pub(crate) capacity: Option<u64>,
+    pub capacity: Option<u64>,
 }
 
 impl Steering {
-    pub(crate) fn weight(&self, fault: FaultName) -> u32 {
+    /// Returns how many times as likely the test has made a fault.
+    pub fn weight(&self, fault: FaultName) -> u32 {
         self.weights.iter().rfind(|(name, _)| fault.is_named(name)).map_or(1, |(_, weight)| *weight)
     }
 
@@ -80,7 +94,8 @@ impl Steering {
         self.longest_wake_us(|cause| matches!(cause, Occasion::Action { .. }))
     }
 
-    pub(crate) fn outage_wake_us(&self) -> u64 {
+    /// Returns the length of the longest wake of an outage.
+    pub fn outage_wake_us(&self) -> u64 {
         self.longest_wake_us(|cause| matches!(cause, Occasion::Outage(_)))
     }
 

@@ -80,7 +80,8 @@ impl Settings {
         }
     }
 
-    pub(super) fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
+    /// Adds those of the faults that are off by default that the test has turned on.
+    pub fn add_optional_faults(&self, plan: &mut Plan, nodes: &[u32]) {
         let load_us = plan.heal_at_ms * 1_000;
 
         for fault in FaultName::all() {

@@ -42,11 +42,11 @@ use super::{
 };
 
 /// The one [`System`] for all node types.
-pub(crate) struct Adapter;
+pub struct Adapter;
 
 /// A timer of a process.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Timer {
+pub enum Timer {
     /// One of the node's own.
     Tag(u64),
     /// The end of an fsync in a model's counterexample. A script's journal is durable at once, so records wait outside it.
@@ -91,7 +91,7 @@ pub(crate) fn process_at(hosts: &Hosts<Adapter>, id: NodeId, at: u64) -> Option<
 }
 
 /// A process with its environment.
-pub(crate) struct Host {
+pub struct Host {
     node: Box<dyn BoxedNode>,
     /// Empty between steps.
     outputs: Outputs<BoxedMessage, BoxedData>,

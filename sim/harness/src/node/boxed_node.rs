@@ -36,7 +36,7 @@ impl<T: Any + Clone + Debug> AnyClone for T {
 }
 
 /// A record of a node's log, or the content of a message. It formats as its content does.
-pub(crate) struct BoxedData(Box<dyn AnyClone>);
+pub struct BoxedData(Box<dyn AnyClone>);
 
 impl BoxedData {
     fn new(value: impl Any + Clone + Debug) -> Self {
@@ -87,7 +87,7 @@ impl Debug for Transcript {
 
 /// A message, with its sender's way to describe it.
 #[derive(Clone)]
-pub(crate) struct BoxedMessage {
+pub struct BoxedMessage {
     content: BoxedData,
     of_type: &'static MessageType,
 }

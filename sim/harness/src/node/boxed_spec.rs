@@ -67,7 +67,7 @@ impl<T: DynEq + Debug> AnyValue for T {}
 
 /// An immutable value: a response or, in a model, a message or a record.
 #[derive(Clone)]
-pub(crate) struct BoxedValue(Arc<dyn AnyValue>);
+pub struct BoxedValue(Arc<dyn AnyValue>);
 
 compare_by_content!(BoxedValue);
 
@@ -141,7 +141,7 @@ impl<R: Any + Debug + Eq + Hash + Serialize + Send + Sync> AnyRequest for Reques
 
 /// A request of a specification or a workload.
 #[derive(Clone)]
-pub(crate) struct BoxedRequest(Arc<dyn AnyRequest>);
+pub struct BoxedRequest(Arc<dyn AnyRequest>);
 
 compare_by_content!(BoxedRequest);
 
@@ -158,7 +158,7 @@ impl BoxedRequest {
         self.0.as_any()
     }
 
-    pub(crate) fn get<R: Any>(&self) -> &R {
+    pub fn get<R: Any>(&self) -> &R {
         unbox(self.0.as_any())
     }
 
@@ -264,7 +264,7 @@ const MAX_KEY_DRAWS: usize = 8;
 
 /// The associated functions of a specification or a workload.
 #[derive(Clone)]
-pub(crate) struct SpecType {
+pub struct SpecType {
     pub(crate) name: &'static str,
     /// Whether the system serves requests.
     pub(crate) has_clients: bool,
@@ -275,17 +275,17 @@ pub(crate) struct SpecType {
     /// The check of a workload that has none.
     pub(crate) check_history: Option<CheckHistory>,
     /// Generates the request that follows some others.
-    pub(crate) generate: Generate,
+    pub generate: Generate,
     /// Turns a generated request into one that concerns the same data as an earlier one, as far as it can.
     pub(crate) follow: Follow,
-    pub(crate) own_operations: Vec<String>,
-    pub(crate) rotate_keys: RotateKeys,
+    pub own_operations: Vec<String>,
+    pub rotate_keys: RotateKeys,
     pub(crate) read_back: fn(&BoxedRequest) -> Option<BoxedRequest>,
-    pub(crate) final_reads: Arc<dyn Fn() -> Vec<BoxedRequest> + Send + Sync>,
+    pub final_reads: Arc<dyn Fn() -> Vec<BoxedRequest> + Send + Sync>,
     /// Returns the final read that a request needs once it has been acknowledged, if any.
     pub(crate) final_read_after: FinalReadAfter,
     /// Parses a request. It gets RON's own deserializer, which must see the request's types to read a tagged or untagged enum.
-    pub(crate) parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
+    pub parse: fn(&ron::Options, &str) -> ron::error::SpannedResult<BoxedRequest>,
 }
 
 impl SpecType {

@@ -19,6 +19,7 @@ use sim_engine::{
     },
     record::{cpu_time::CpuLedger, live_status::LiveStatus, wait_loops::WaitLoops},
     run::{LIVENESS, RUNAWAY, STEP_LIMIT},
+    story::timeline::selector::Selector,
     util::text::{intern, one_line},
     workload::{LINEARIZABILITY, UNDECIDED},
     world::INVARIANT,
@@ -57,7 +58,7 @@ pub fn own_property(name: &str) -> &'static str {
 }
 
 /// Converts a duration to microseconds, saturating.
-pub(crate) fn micros(duration: Duration) -> u64 {
+pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -75,9 +76,9 @@ pub(crate) fn run_check<T>(node: NodeId, check: impl FnOnce() -> T) -> Result<T,
 
 /// The configured checks, with the other options that belong to the test and not to a scenario file.
 #[derive(Clone)]
-pub(crate) struct Checks {
+pub struct Checks {
     /// The roles, in the order of their purposes.
-    pub(crate) roles: Arc<Vec<RoleOptions>>,
+    pub roles: Arc<Vec<RoleOptions>>,
     /// The workload, which is the specification of the first role that has one unless the test names another.
     pub(crate) spec: SpecType,
     /// The configuration of all roles.
@@ -98,26 +99,29 @@ pub(crate) struct Checks {
     pub(crate) final_reads_limit: Option<Duration>,
     /// Whether a run reports a request and a response of each operation.
     pub(crate) keeps_samples: bool,
-    pub(crate) known_failures: Vec<KnownFailure>,
+    /// The failures past which a sweep goes on.
+    pub known_failures: Vec<KnownFailure>,
     pub(crate) goals: Vec<(&'static str, Goal)>,
     /// The time without messages that an idle cluster must reach.
     pub(crate) quiet_period: Option<Duration>,
     /// The number of nodes, of all roles, without which the rest must serve.
-    pub(crate) tolerated: u32,
+    pub tolerated: u32,
     /// The kinds of request that need not succeed.
-    pub(crate) rejected: Vec<&'static str>,
+    pub rejected: Vec<&'static str>,
     pub(crate) keeps_writes: Option<Durability>,
     pub(crate) consistent_replies: bool,
     pub(crate) max_steps: u64,
     pub(crate) step_timeout: Duration,
     /// Each run replaces this with its own.
     pub(crate) progress: Arc<Progress>,
-    pub(crate) cpu_time: CpuLedger,
+    /// The CPU time that the runs have taken.
+    pub cpu_time: CpuLedger,
     /// The loops that the rehearsal has learned, with which each generated plan begins.
-    pub(crate) wait_loops: WaitLoops,
+    pub wait_loops: WaitLoops,
     /// Where the runs report what they are doing, while that is displayed.
     pub(crate) live_status: Option<LiveStatus>,
-    pub(crate) has_prefix_cache: bool,
+    /// Whether runs may share the work of their programs.
+    pub has_prefix_cache: bool,
     /// The smallest cluster that shrinking may try.
     pub(crate) min_nodes: u32,
     /// The flags that the nodes can read.
@@ -131,6 +135,8 @@ pub(crate) struct Checks {
     pub(crate) is_from_file: bool,
     /// Whether a story of programs has all their events.
     pub(crate) has_full_story: bool,
+    /// The selector of the stories, which comes with the first program.
+    pub(crate) selector: Option<&'static dyn Selector>,
 }
 
 impl Checks {
@@ -171,10 +177,12 @@ impl Checks {
             exports: None,
             is_from_file: false,
             has_full_story: false,
+            selector: None,
         }
     }
 
-    pub(crate) fn spec(&self) -> &SpecType {
+    /// Returns the specification of the requests.
+    pub fn spec(&self) -> &SpecType {
         &self.spec
     }
 
@@ -201,7 +209,7 @@ impl Checks {
     }
 
     /// Returns whether a fault may apply to the nodes of the test.
-    pub(crate) fn may_get(&self, fault: FaultName) -> bool {
+    pub fn may_get(&self, fault: FaultName) -> bool {
         match fault.row().nodes {
             // Only a run shows whether the nodes use files or timers.
             NodeKinds::All | NodeKinds::Files | NodeKinds::Timers => true,
@@ -222,22 +230,23 @@ impl Checks {
     }
 
     /// Returns the name of each role that runs an image, and the digest of that.
-    pub(crate) fn images(&self) -> Vec<(String, String)> {
+    pub fn images(&self) -> Vec<(String, String)> {
         let image = |role: &RoleOptions| Some((role.name.clone(), role.duties.image.clone()?));
         self.roles.iter().filter_map(image).collect()
     }
 
     /// Returns whether requests and faults wait until all nodes are ready.
-    pub(crate) fn has_start_up(&self) -> bool {
+    pub fn has_start_up(&self) -> bool {
         self.roles.iter().any(|role| role.duties.needs_start_up())
     }
 
-    pub(crate) fn tasks(&self) -> impl Iterator<Item = &Task> {
+    /// Iterates over the tasks of all roles.
+    pub fn tasks(&self) -> impl Iterator<Item = &Task> {
         self.roles.iter().flat_map(|role| &role.duties.tasks)
     }
 
     /// Returns the names of the requests, if a program takes them.
-    pub(crate) fn vocabulary(&self) -> Option<&dyn Vocabulary> {
+    pub fn vocabulary(&self) -> Option<&dyn Vocabulary> {
         self.roles[self.entry_role()?].duties.vocabulary.as_deref()
     }
 
@@ -252,7 +261,8 @@ impl Checks {
         if self.is_from_file { in_file } else { in_rust }
     }
 
-    pub(crate) fn has_role_for(&self, purpose: Purpose) -> bool {
+    /// Returns whether any role has this purpose.
+    pub fn has_role_for(&self, purpose: Purpose) -> bool {
         self.roles.iter().any(|role| role.purpose == purpose)
     }
 
@@ -267,7 +277,7 @@ impl Checks {
     }
 
     /// Returns the time within which a client's operation or an administrative step must end once the faults have healed.
-    pub(crate) fn time_limit_us(&self) -> u64 {
+    pub fn time_limit_us(&self) -> u64 {
         micros(self.liveness_limit.unwrap_or(DEFAULT_LIVENESS_LIMIT))
     }
 
@@ -282,7 +292,7 @@ impl Checks {
     }
 
     /// Returns whether the system serves requests.
-    pub(crate) fn has_clients(&self) -> bool {
+    pub fn has_clients(&self) -> bool {
         self.spec().has_clients
     }
 
@@ -329,7 +339,7 @@ impl Checks {
     }
 
     /// Describes the properties that are off, each with its option.
-    pub(crate) fn gaps(&self, has_peers: bool) -> [Option<&'static str>; 5] {
+    pub fn gaps(&self, has_peers: bool) -> [Option<&'static str>; 5] {
         let has_clients = self.has_clients();
         let sees_peers = has_peers && self.run_settings().sees_state;
         [

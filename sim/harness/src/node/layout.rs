@@ -13,20 +13,23 @@ use sim_engine::{
 use super::role::{Purpose, RoleOptions};
 
 /// The roles of one run.
-pub(crate) struct Layout<'a> {
-    pub(crate) roles: &'a [RoleOptions],
-    pub(crate) topology: Topology,
+pub struct Layout<'a> {
+    /// The options of each role.
+    pub roles: &'a [RoleOptions],
+    /// The hosts of each role.
+    pub topology: Topology,
     /// The role that takes the requests, if any.
-    pub(crate) entry_role: Option<usize>,
+    pub entry_role: Option<usize>,
 }
 
 impl Layout<'_> {
-    pub(crate) fn role_of(&self, node: NodeId) -> Option<&RoleOptions> {
+    /// Returns the options of a host's role.
+    pub fn role_of(&self, node: NodeId) -> Option<&RoleOptions> {
         self.roles.get(self.topology.role_of(node)?)
     }
 
     /// Returns the hosts that have a purpose. The range is empty if none has.
-    pub(crate) fn hosts_for(&self, purpose: Purpose) -> Range<NodeId> {
+    pub fn hosts_for(&self, purpose: Purpose) -> Range<NodeId> {
         let count = |is_counted: &dyn Fn(Purpose) -> bool| -> u32 {
             let roles = self.roles.iter().zip(&self.topology.0);
             roles.filter(|(role, _)| is_counted(role.purpose)).map(|(_, size)| size.hosts()).sum()
@@ -39,23 +42,23 @@ impl Layout<'_> {
     }
 
     /// Returns the initial nodes of each role of the system under test.
-    pub(crate) fn tested_roles(&self) -> Vec<Vec<NodeId>> {
+    pub fn tested_roles(&self) -> Vec<Vec<NodeId>> {
         let tested = (0..self.roles.len()).filter(|role| self.roles[*role].is_under_test());
         tested.map(|role| self.topology.initial(role).collect()).collect()
     }
 
     /// Returns whether all connections are between peers.
-    pub(crate) fn has_one_role(&self) -> bool {
+    pub fn has_one_role(&self) -> bool {
         self.tested_roles().len() == 1 && self.clients().is_empty()
     }
 
     /// Returns the initial nodes under test that may crash.
-    pub(crate) fn crashable_servers(&self) -> Vec<NodeId> {
+    pub fn crashable_servers(&self) -> Vec<NodeId> {
         self.tested_roles().into_iter().flatten().filter(|node| self.may_crash(*node)).collect()
     }
 
     /// Returns the hosts of client programs, of test commands and of the test's own clients.
-    pub(crate) fn clients(&self) -> Vec<NodeId> {
+    pub fn clients(&self) -> Vec<NodeId> {
         let is_client = |role: &RoleOptions| {
             role.is_client()
                 || !role.is_under_test()
@@ -65,12 +68,13 @@ impl Layout<'_> {
         roles.flat_map(|role| self.topology.initial(role)).collect()
     }
 
-    pub(crate) fn servers(&self) -> u32 {
+    /// Returns the number of servers, which are the first hosts.
+    pub fn servers(&self) -> u32 {
         self.hosts_for(Purpose::Server).end - 1
     }
 
     /// Returns the hosts that take the requests.
-    pub(crate) fn entry_hosts(&self) -> Range<NodeId> {
+    pub fn entry_hosts(&self) -> Range<NodeId> {
         self.entry_role.map_or(1..1, |role| self.topology.hosts(role))
     }
 
@@ -84,7 +88,7 @@ impl Layout<'_> {
     }
 
     /// Maps any node to one that takes requests. Shrinking and fuzzing choose nodes without regard to roles.
-    pub(crate) fn route(&self, node: NodeId) -> NodeId {
+    pub fn route(&self, node: NodeId) -> NodeId {
         let hosts = self.entry_hosts();
         if hosts.is_empty() || hosts.contains(&node) {
             return node;
@@ -92,11 +96,13 @@ impl Layout<'_> {
         hosts.start + node.saturating_sub(1) % (hosts.end - hosts.start)
     }
 
-    pub(crate) fn may_crash(&self, node: NodeId) -> bool {
+    /// Returns whether a fault may crash a host.
+    pub fn may_crash(&self, node: NodeId) -> bool {
         self.role_of(node).is_none_or(|role| !role.is_reliable && !role.is_fault_free())
     }
 
-    pub(crate) fn may_pause(&self, node: NodeId) -> bool {
+    /// Returns whether a fault may pause a host.
+    pub fn may_pause(&self, node: NodeId) -> bool {
         !self.role_of(node).is_some_and(RoleOptions::is_fault_free)
     }
 

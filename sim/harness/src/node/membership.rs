@@ -17,7 +17,7 @@ const MAX_STEPS: u32 = 5;
 
 /// An administrative step of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum AdminStep {
+pub enum AdminStep {
     /// Starts a spare, and then runs `on_add`.
     Add(NodeId),
     /// Runs `on_remove`, and then stops the node for good.
@@ -37,7 +37,7 @@ impl AdminStep {
     pub(crate) const REMOVE: &str = "remove";
 
     /// Returns the name under which a sweep counts the step.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         match self {
             Self::Add(_) => Self::ADD,
             Self::Remove(_) => Self::REMOVE,

@@ -20,12 +20,14 @@ const MAX_NAME_BYTES: usize = 60;
 /// The purpose of a role's hosts. Roles are kept in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(not(feature = "async"), allow(dead_code, reason = "all but servers run async code"))]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// The system under test.
     Server,
+    /// The test's own clients.
     Client,
     /// The host of the administrative steps.
     Admin,
+    /// The host of the test's script.
     Script,
 }
 
@@ -44,16 +46,18 @@ pub struct ProgramTraits {
 
 /// The options of one role.
 #[derive(Clone)]
-pub(crate) struct RoleOptions {
-    pub(crate) name: String,
+pub struct RoleOptions {
+    /// The name that the test has given it.
+    pub name: String,
     pub(crate) node_type: NodeType,
     pub(crate) purpose: Purpose,
-    pub(crate) sizes: RangeInclusive<u32>,
+    /// The numbers of nodes from which a seed chooses.
+    pub sizes: RangeInclusive<u32>,
     pub(crate) spares: u32,
     /// Whether its nodes never crash.
     pub(crate) is_reliable: bool,
     /// The number of its nodes without which the rest must serve.
-    pub(crate) tolerated: u32,
+    pub tolerated: u32,
     /// The numbers of its nodes that may lose their disks in a run, and that may fail for good.
     pub(crate) wipes: u32,
     pub(crate) permanent_failures: u32,
@@ -62,8 +66,10 @@ pub(crate) struct RoleOptions {
     pub(crate) on_add: Option<ConfigValue>,
     pub(crate) on_remove: Option<ConfigValue>,
     pub(crate) on_wipe: Option<ConfigValue>,
-    pub(crate) program: Option<ProgramTraits>,
-    pub(crate) duties: Duties,
+    /// The program that its nodes run, if they do.
+    pub program: Option<ProgramTraits>,
+    /// Its tasks, and its place in the order of starts.
+    pub duties: Duties,
 }
 
 impl RoleOptions {
@@ -91,13 +97,14 @@ impl RoleOptions {
         self.name == DEFAULT_ROLE
     }
 
-    pub(crate) fn is_client(&self) -> bool {
+    /// Returns whether its nodes are clients of the others.
+    pub fn is_client(&self) -> bool {
         self.purpose == Purpose::Client
             || self.program.as_ref().is_some_and(|program| program.is_client)
     }
 
     /// Returns whether the role is a part of the system under test.
-    pub(crate) fn is_under_test(&self) -> bool {
+    pub fn is_under_test(&self) -> bool {
         let is_helper = self.duties.has_no_server && self.is_reliable;
         self.purpose == Purpose::Server && !self.is_client() && !is_helper
     }

@@ -35,13 +35,13 @@ use super::{
 };
 
 /// The maximum size of the final burst. A server of a test gets no more connections.
-pub(crate) const MAX_FINAL_BURST: u64 = 64;
+pub const MAX_FINAL_BURST: u64 = 64;
 
 /// A scenario of a cluster of nodes.
 pub(crate) type Scenario = scenario::Scenario<Cluster, Call, AdminStep>;
 
 /// A plan of a cluster of nodes.
-pub(crate) type Plan = plan::Plan<Cluster, Call, AdminStep>;
+pub type Plan = plan::Plan<Cluster, Call, AdminStep>;
 
 /// What the derived `Deserialize` of a scenario cannot pass down to its parts.
 struct Parsing {
@@ -80,7 +80,7 @@ fn parsed_checks() -> Checks {
 /// A request, as a scenario's action.
 #[derive(Clone, PartialEq, Hash, Serialize)]
 #[serde(transparent)]
-pub(crate) struct Call(pub(crate) BoxedRequest);
+pub struct Call(pub BoxedRequest);
 
 impl<'de> Deserialize<'de> for Call {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -110,12 +110,12 @@ impl scenario::Action for Call {
 #[derive(Clone, Serialize, Deserialize)]
 #[derive_where(Debug, PartialEq)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// The number of hosts, with spares, clients and scripts.
-    pub(crate) nodes: u32,
+    pub nodes: u32,
     /// The size of each role, unless the cluster has only the default one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) roles: Vec<RoleSize>,
+    pub roles: Vec<RoleSize>,
     /// The fault points that are enabled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) fault_points: Vec<String>,
@@ -124,7 +124,7 @@ pub(crate) struct Cluster {
     pub(crate) draws_fault_points: bool,
     /// The time before which no fault point fires, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) warm_up_ms: u64,
+    pub warm_up_ms: u64,
     /// Always the current one, once the file is parsed.
     #[serde(default)]
     pub(crate) revision: Revision,
@@ -141,7 +141,7 @@ pub(crate) struct Cluster {
     pub(crate) literal_sites: bool,
     /// The day on which the run starts. Only one of programs has that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) date: Option<Date>,
+    pub date: Option<Date>,
     /// The time on that day at which it starts, in microseconds since midnight in UTC.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) time_of_day_us: u64,
@@ -150,40 +150,40 @@ pub(crate) struct Cluster {
     pub(crate) without_keepalive: bool,
     /// Whether streams fail after 10 s without a response, as behind a middlebox that drops them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) short_stream_timeout: bool,
+    pub short_stream_timeout: bool,
     /// Whether files survive a power failure as on ext4, and not only as POSIX promises.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ordered_disks: bool,
     /// Whether all that the nodes have written by the end of the warm-up is durable, as in a cluster that has run for a while.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) settled_disks: bool,
+    pub settled_disks: bool,
     /// Whether the final reads go to every node, and cover every key that the operations name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) thorough_reads: bool,
+    pub thorough_reads: bool,
     /// The number of concurrent reads that the healed cluster must answer at the end, if any.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) final_burst: u64,
+    pub final_burst: u64,
     /// The least length of a program's sleep and the tick of its timeouts, in microseconds, as on a kernel with coarse timers.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) min_sleep_us: u64,
+    pub min_sleep_us: u64,
     /// Whether programs in Python and Java report their source lines, so that their threads can stall there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) traced_lines: bool,
+    pub traced_lines: bool,
     /// The seed of all that happens until the warm-up ends, if other runs share that. Links and disks are fast until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) boot_seed: Option<u64>,
+    pub boot_seed: Option<u64>,
     /// The test commands, as `ROLE/NAME`, of which the first that may run ends the run. Without any, all final commands run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) final_commands: Vec<String>,
+    pub final_commands: Vec<String>,
     /// Whether the test commands that run when the faults heal get their own timeout to end, and not only the liveness limit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) awaits_tests: bool,
+    pub awaits_tests: bool,
     /// Whether the run has no plan of its own, and measures how long the cluster needs to recover.
     #[serde(skip)]
-    pub(crate) is_probe: bool,
+    pub is_probe: bool,
     /// Whether the run reports when it first passes each site.
     #[serde(skip)]
-    pub(crate) is_long_probe: bool,
+    pub is_long_probe: bool,
     /// The name and the fingerprint of each role that runs a program.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) programs: Vec<(String, String)>,
@@ -192,23 +192,23 @@ pub(crate) struct Cluster {
     pub(crate) images: Vec<(String, String)>,
     /// The number of the order in which the threads of programs run. The seed's own is 0.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) thread_order: u64,
+    pub thread_order: u64,
     /// The loops in which threads are preempted after some rounds.
     #[serde(default, with = "wait_loops", skip_serializing_if = "WaitLoops::is_empty")]
     #[derive_where(skip)]
-    pub(crate) wait_loops: WaitLoops,
+    pub wait_loops: WaitLoops,
     /// Where programs record the files of the host that they read. Only the replay of a file needs that.
     #[serde(skip)]
     #[derive_where(skip)]
-    pub(crate) host_reads: Option<HostReads>,
+    pub host_reads: Option<HostReads>,
     #[serde(skip)]
     #[derive_where(skip)]
     pub(crate) prefix_cache: Option<CacheAccess>,
     /// Whether the run has no load, and heals once all nodes are ready.
     #[serde(skip)]
-    pub(crate) is_rehearsal: bool,
+    pub is_rehearsal: bool,
     /// The minimum and maximum fsync latency, in microseconds.
-    pub(crate) sync_us: (u64, u64),
+    pub sync_us: (u64, u64),
     pub(crate) client_timeout_us: u64,
     /// Whether the scenario is a model's counterexample, whose nodes must see the model's clocks and random numbers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -221,13 +221,14 @@ pub(crate) struct Cluster {
     pub(crate) requires_answers: bool,
     /// If the final requests include writes, as in an aimed run, the highest unique value that they must avoid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) final_writes_above: Option<u32>,
+    pub final_writes_above: Option<u32>,
+    /// The clock of each node. Nodes beyond the end of the list have perfect ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) clocks: Vec<ClockSpec>,
+    pub clocks: Vec<ClockSpec>,
     /// The checks are code, so the test supplies them and the file does not.
     #[serde(skip, default = "parsed_checks")]
     #[derive_where(skip)]
-    pub(crate) checks: Checks,
+    pub checks: Checks,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -297,7 +298,8 @@ impl Cluster {
         self.revision = Revision::CURRENT;
     }
 
-    pub(crate) fn layout(&self) -> Layout<'_> {
+    /// Returns the roles with their hosts.
+    pub fn layout(&self) -> Layout<'_> {
         let topology = if self.roles.is_empty() {
             Topology::plain(self.nodes)
         } else {
@@ -307,7 +309,7 @@ impl Cluster {
     }
 
     /// Lets the run start on a date, if there is one, at the time of day of a seed.
-    pub(crate) fn start_on(&mut self, date: Option<Date>, seed: u64) {
+    pub fn start_on(&mut self, date: Option<Date>, seed: u64) {
         self.date = date;
         self.time_of_day_us = date.map_or(0, |_| date::draw_time_of_day_us(seed));
     }

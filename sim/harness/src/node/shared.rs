@@ -26,7 +26,7 @@ use super::{
 };
 
 /// The state of a run that outlives its processes.
-pub(crate) struct Shared {
+pub struct Shared {
     seed: u64,
     /// One more than the highest request id so far.
     pub(super) issued: Cell<u64>,

@@ -17,16 +17,23 @@ const DEFAULT_TEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// A task of a role.
 #[derive(Clone, Debug)]
 pub struct Task {
-    pub(crate) name: String,
-    pub(crate) kind: TaskKind,
+    /// The name that the test has given it.
+    pub name: String,
+    /// Its purpose, which decides when it runs.
+    pub kind: TaskKind,
     /// Its role, if an earlier role has a task of the same name.
-    pub(crate) role: Option<String>,
+    pub role: Option<String>,
     pub(crate) test_timeout: Duration,
     /// Whether its input has the faults and the node of each operation, besides the history.
     pub(crate) reads_run: bool,
 }
 
 impl Task {
+    /// Returns whether it is an action, which checks nothing.
+    pub fn is_action(&self) -> bool {
+        matches!(self.kind, TaskKind::Action { .. })
+    }
+
     /// Creates a task, whose name is unique within its role.
     pub fn new(name: &str, kind: TaskKind) -> Self {
         Self {
@@ -53,12 +60,12 @@ impl Task {
     }
 
     /// Returns the name by which a plan distinguishes it from the tasks of other roles.
-    pub(crate) fn qualified_name(&self, role: &str) -> String {
+    pub fn qualified_name(&self, role: &str) -> String {
         format!("{role}/{}", self.name)
     }
 
     /// Returns the name under which a sweep counts it.
-    pub(crate) fn label(&self) -> String {
+    pub fn label(&self) -> String {
         let noun = match self.kind {
             TaskKind::Action { .. } => "action",
             TaskKind::Check { .. } => "check",
@@ -111,11 +118,12 @@ pub enum TestStage {
 
 impl TaskKind {
     /// Returns whether its starts are entries of a plan.
-    pub(crate) fn is_planned(self) -> bool {
+    pub fn is_planned(self) -> bool {
         self.is_driver() || matches!(self, Self::Action { .. } | Self::Test(TestStage::Anytime))
     }
 
-    pub(crate) fn is_driver(self) -> bool {
+    /// Returns whether it is a test command that makes load.
+    pub fn is_driver(self) -> bool {
         self.is_exclusive() || self == Self::Test(TestStage::ParallelDriver)
     }
 
@@ -215,7 +223,8 @@ pub struct Duties {
 }
 
 impl Duties {
-    pub(crate) fn task(&self, name: &str) -> Option<&Task> {
+    /// Returns the task of this name.
+    pub fn task(&self, name: &str) -> Option<&Task> {
         self.tasks.iter().find(|task| task.name == name)
     }
 

@@ -21,7 +21,7 @@ struct State {
 }
 
 #[derive(Default)]
-pub(crate) struct Caches(Mutex<State>);
+pub struct Caches(Mutex<State>);
 
 impl Caches {
     fn state(&self) -> MutexGuard<'_, State> {
@@ -42,7 +42,7 @@ impl Caches {
     }
 
     /// Drops all caches for good.
-    pub(crate) fn turn_off(&self) {
+    pub fn turn_off(&self) {
         let mut state = self.state();
         state.is_off = true;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::node::scenario::Plan;
 
 #[derive(Default)]
-pub(crate) struct FailedRuns {
+pub struct FailedRuns {
     /// Their plans, by their seeds. To find one again would take its seed's runs.
     plans: BTreeMap<u64, Plan>,
     /// The number of runs with each hash of the event log.
@@ -13,16 +13,16 @@ pub(crate) struct FailedRuns {
 }
 
 impl FailedRuns {
-    pub(super) fn add(&mut self, plan: &Plan, seed: Option<u64>, hash: u64) {
+    pub(crate) fn add(&mut self, plan: &Plan, seed: Option<u64>, hash: u64) {
         self.plans.extend(seed.map(|seed| (seed, plan.clone())));
         *self.counts.entry(hash).or_default() += 1;
     }
 
-    pub(crate) fn plan(&self, seed: u64) -> Option<&Plan> {
+    pub fn plan(&self, seed: u64) -> Option<&Plan> {
         self.plans.get(&seed)
     }
 
-    pub(crate) fn take_plan(&mut self, seed: u64) -> Option<Plan> {
+    pub fn take_plan(&mut self, seed: u64) -> Option<Plan> {
         self.plans.remove(&seed)
     }
 

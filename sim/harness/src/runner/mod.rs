@@ -65,7 +65,7 @@ pub(crate) struct Origin {
 }
 
 /// The means to run plans while a watchdog polls for a step that does not return.
-pub(crate) struct Runner {
+pub struct Runner {
     pub(crate) watchdog: Arc<Watchdog<Origin>>,
     /// The step before which every run stops, because it does not return.
     fatal_step: Option<FatalStep>,
@@ -73,11 +73,12 @@ pub(crate) struct Runner {
     /// What the run with hooks that precedes all others has not checked.
     warm_up: OnceLock<Vec<String>>,
     failed_runs: Mutex<FailedRuns>,
-    pub(crate) caches: Caches,
+    /// The prefix caches that its runs share.
+    pub caches: Caches,
     /// The report of a sweep's first run, for its page.
-    pub(crate) sample_report: OnceLock<String>,
+    pub sample_report: OnceLock<String>,
     /// The counters of the long probe, or its plan if it has failed. The first seed that needs them runs it.
-    pub(crate) long_probe: OnceLock<Result<Tally, Box<Plan>>>,
+    pub long_probe: OnceLock<Result<Tally, Box<Plan>>>,
     /// Whether SIGINT or SIGTERM cancels its runs.
     is_cancellable: AtomicBool,
 }
@@ -98,14 +99,15 @@ impl Runner {
     }
 
     /// Calls `job`, whose runs fail at once after SIGINT or SIGTERM. Their verdicts then mean nothing.
-    pub(crate) fn cancellable<R>(&self, job: impl FnOnce() -> R) -> R {
+    pub fn cancellable<R>(&self, job: impl FnOnce() -> R) -> R {
         let before = self.is_cancellable.swap(true, Ordering::Relaxed);
         let result = job();
         self.is_cancellable.store(before, Ordering::Relaxed);
         result
     }
 
-    pub(crate) fn is_cancelled(&self) -> bool {
+    /// Returns whether a signal has cancelled the present job.
+    pub fn is_cancelled(&self) -> bool {
         self.is_cancellable.load(Ordering::Relaxed) && interrupt::received().is_some()
     }
 
@@ -172,7 +174,7 @@ impl Runner {
     }
 
     /// Runs a plan, which may be that of a `seed`.
-    pub(crate) fn run(&self, plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
+    pub fn run(&self, plan: Plan, seed: Option<u64>, keep_text: bool) -> Verdict<Adapter> {
         if !plan.cluster.checks.has_hooks {
             return self.run_here(plan, seed, keep_text);
         }
@@ -293,7 +295,7 @@ impl Runner {
 
     /// Runs a plan of programs with the prefix cache, unless that is off or fails. The verdict may guide a search, but only a
     /// cold start can confirm it.
-    pub(crate) fn run_cached(
+    pub fn run_cached(
         &self,
         plan: &Plan,
         seed: Option<u64>,
@@ -319,7 +321,8 @@ impl Runner {
         Some(verdict)
     }
 
-    pub(crate) fn failed_runs(&self) -> MutexGuard<'_, FailedRuns> {
+    /// Returns the costly runs that have failed.
+    pub fn failed_runs(&self) -> MutexGuard<'_, FailedRuns> {
         self.failed_runs.lock().expect("lock is not poisoned")
     }
 
@@ -335,7 +338,7 @@ impl Runner {
     }
 
     /// Runs a plan for its story, and fails if a second run differs.
-    pub(crate) fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
+    pub fn run_repeatably(&self, plan: &Plan) -> Result<Verdict<Adapter>, Box<Failure>> {
         // The host makes runs differ only rarely, so the log of the first must be comparable.
         let may_diverge = plan.cluster.checks.run_settings().may_diverge;
         if may_diverge {

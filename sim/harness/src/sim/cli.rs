@@ -22,10 +22,10 @@ use sim_engine::{
 use super::{
     arguments::{Command, Invocation, ReplayArgs, Source, SweepArgs},
     costs,
+    doctor::diagnosis,
     outcome::{Interruption, Outcome, Printed, with_flags},
     progress::Progress,
     regressions::Regressions,
-    rehearsal::diagnosis,
     shards::with_seeds_run,
     simulation::Simulation,
     summary::Summary,
@@ -101,8 +101,7 @@ impl Simulation {
         sim.checks.live_status = is_displayed.then(LiveStatus::default);
         let mut status_line = sim.checks.live_status.clone().map(StatusLine::show);
 
-        let rehearsed =
-            if invocation.reads_scenario() { Ok(sim) } else { sim.policy().rehearsed() };
+        let rehearsed = if invocation.reads_scenario() { Ok(sim) } else { sim.rehearsed() };
         if let Some(signal) = interrupt::received() {
             let interruption = Interruption::at_start(signal, &invocation.words);
             return self.guard(move |sim, runner| {

@@ -1,15 +1,9 @@
-//! The runs without faults: the rehearsal that precedes a sweep of programs, and the one of `doctor`.
+//! The runs without faults that only examine a cluster: those of `doctor`, and a rehearsal on its own.
 
 use sim_engine::{
     explore::sweep::Sweep,
-    record::{
-        cpu_time::CpuUsage,
-        host_reads::HostReads,
-        live_status::LiveStatus,
-        tally::{Tally, Topic},
-    },
+    record::{cpu_time::CpuUsage, live_status::LiveStatus, tally::Topic},
     util::{
-        panics::quiet_this_thread,
         status_line::StatusLine,
         text::{length, one_line},
     },
@@ -21,16 +15,10 @@ use super::{
 };
 use crate::{
     generate::steering::Steering,
-    node::{
-        checks::{CONFIGURATION, micros},
-        role::Purpose,
-    },
-    runner::{
-        Runner,
-        director::{START_UP_US, probe::MAX_WAKE},
-    },
+    node::checks::micros,
+    runner::{Runner, director::probe::MAX_WAKE},
     verdict::{
-        failure::{Failure, invalid},
+        failure::Failure,
         outcomes::{self, Attempts},
     },
 };
@@ -40,55 +28,10 @@ const MIN_STATED_WAKE_US: u64 = 100_000;
 
 impl Simulation {
     /// Names the purpose of the next runs, if they are displayed.
-    pub(super) fn begin_stage(&self, stage: &str) {
+    pub fn begin_stage(&self, stage: &str) {
         if let Some(status) = &self.checks.live_status {
             status.begin_stage(stage);
         }
-    }
-
-    /// Measures the costs, the sites and the recovery from faults. A violation only ends that early, because a test may have turned those faults off.
-    pub(super) fn probe(&self, runner: &Runner, reads: &HostReads) -> Result<Tally, Box<Failure>> {
-        quiet_this_thread();
-
-        // The test's own clients have no timeout, and might wait for a paused node forever.
-        if !self.checks.has_clients() || self.checks.has_role_for(Purpose::Client) {
-            return Ok(Tally::default());
-        }
-
-        self.begin_stage("probe of recovery");
-        let mut plan = self.settings.probe(&self.checks);
-        plan.cluster.host_reads = Some(reads.clone());
-        Ok(runner.run(plan, None, false).tally)
-    }
-
-    /// Returns the time by which all nodes are ready and one has served a request, in milliseconds.
-    pub(super) fn rehearse(&self, runner: &Runner, reads: &HostReads) -> Result<u64, Box<Failure>> {
-        quiet_this_thread();
-        self.begin_stage("rehearsal");
-        let mut plan = self.settings.rehearsal(&self.checks);
-        plan.cluster.checks.known_failures.clear();
-        plan.cluster.host_reads = Some(reads.clone());
-        let verdict = runner.run(plan, None, true);
-
-        if let Some(violation) = &verdict.violation {
-            if violation.property == CONFIGURATION {
-                return Err(invalid(&violation.what));
-            }
-            let notes = sim_engine::story::last_notes(
-                &verdict,
-                &self.settings.rehearsal(&self.checks).cluster,
-            );
-            return Err(invalid(format!(
-                "the cluster fails without any fault: {violation}{notes}"
-            )));
-        }
-
-        let served_us = verdict
-            .history
-            .iter()
-            .find(|op| op.outcome.answer().is_some())
-            .and_then(|op| op.returned_us);
-        Ok(served_us.unwrap_or(verdict.tally.count(Topic::Event, START_UP_US)) / 1_000)
     }
 
     /// Runs only the rehearsal of a command.
@@ -98,7 +41,7 @@ impl Simulation {
 
         sim.checks.live_status = (!invocation.json).then(LiveStatus::default);
         let _status_line = sim.checks.live_status.clone().map(StatusLine::show);
-        sim.guard(|sim, runner| sim.rehearse(runner, &HostReads::default()).map(drop))
+        sim.guard(|sim, runner| sim.policy().check_start(runner))
     }
 
     /// Runs one seed twice without faults, and fails unless the system serves and repeats.

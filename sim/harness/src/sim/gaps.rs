@@ -14,7 +14,7 @@ const MAX_NAMED_ROLES: usize = 8;
 
 /// The source of a gap, in the order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum GapKind {
+pub enum GapKind {
     /// Work whose result no run has waited for, and which may have failed.
     Unfinished,
     /// An omission in the description of the test.
@@ -27,18 +27,23 @@ pub(super) enum GapKind {
     General,
 }
 
+/// A line under `not checked`.
 #[derive(Clone, Debug)]
-pub(super) struct Gap {
-    pub(super) kind: GapKind,
-    pub(super) text: String,
+pub struct Gap {
+    /// Its source.
+    pub kind: GapKind,
+    /// The line, in words for people.
+    pub text: String,
 }
 
 impl GapKind {
-    pub(super) fn gap(self, text: impl Into<String>) -> Gap {
+    /// Creates a gap of this kind.
+    pub fn gap(self, text: impl Into<String>) -> Gap {
         Gap { kind: self, text: text.into() }
     }
 
-    pub(super) fn gaps(self, texts: impl IntoIterator<Item: Into<String>>) -> Vec<Gap> {
+    /// Creates a gap of this kind for each text.
+    pub fn gaps(self, texts: impl IntoIterator<Item: Into<String>>) -> Vec<Gap> {
         texts.into_iter().map(|text| self.gap(text)).collect()
     }
 }
@@ -70,7 +75,7 @@ pub(super) fn reported(tally: &Tally, roles: &[RoleOptions]) -> Vec<Gap> {
 }
 
 /// Lists some names, and counts those that would make a line too long.
-pub(super) fn first_names(names: &[&str]) -> String {
+pub fn first_names(names: &[&str]) -> String {
     match names.split_at_checked(MAX_NAMED_ROLES) {
         Some((named, others @ [_, ..])) => {
             format!("{} and {} more", named.join(", "), others.len())

@@ -5,29 +5,27 @@ mod builder;
 mod cli;
 mod cluster;
 mod costs;
-mod coverage;
+pub(crate) mod coverage;
 mod dating;
 mod debugging;
+mod doctor;
 mod fault_grid;
 #[cfg(feature = "fuzz")]
 mod fuzz;
-mod gaps;
+pub(crate) mod gaps;
 #[cfg(feature = "async")]
 mod hosts;
 mod known_failures;
 mod outcome;
-mod policy;
-mod progress;
+pub(crate) mod policy;
+pub(crate) mod progress;
 mod regressions;
-mod rehearsal;
 mod replay;
-mod retries;
 pub(crate) mod role;
-mod screen;
 mod search;
 mod shards;
 mod shrinking;
-mod simulation;
+pub(crate) mod simulation;
 mod steering;
 pub(crate) mod summary;
 mod sweep_page;
@@ -141,7 +139,7 @@ impl<N: Node> Sim<N> {
     /// Fails if the cluster does not start, serve or repeat.
     pub fn doctor(&self) -> Result<Summary, Box<Failure>> {
         self.inner.validate()?;
-        self.inner.dated()?.policy().rehearsed()?.guard(Simulation::examine)
+        self.inner.dated()?.rehearsed()?.guard(Simulation::examine)
     }
 
     /// Runs a scenario file, such as a regression or a model's counterexample, and returns its story. That ends with the parts

@@ -15,7 +15,8 @@ use sim_engine::{
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-pub(super) struct Progress {
+/// The display of a command's progress on the standard error.
+pub struct Progress {
     bar: ProgressBar,
     /// Dropping it ends the thread that prints the lines.
     printer: Option<Sender<()>>,
@@ -42,7 +43,8 @@ impl Progress {
         Self { bar, printer, status: None }
     }
 
-    pub(super) fn update(&self, steps: u64, message: String) {
+    /// Shows the number of steps that are done, and a message.
+    pub fn update(&self, steps: u64, message: String) {
         if let Some(status) = &self.status {
             status.begin_stage(&message);
         }
@@ -51,7 +53,7 @@ impl Progress {
     }
 
     /// Prints a line that stays.
-    pub(super) fn announce(&self, line: &str) {
+    pub fn announce(&self, line: &str) {
         match &self.status {
             Some(status) => status.announce(line),
             None if self.printer.is_some() => print_stderr(line),

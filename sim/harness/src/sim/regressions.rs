@@ -1,7 +1,7 @@
 //! The replay of the saved regressions, which precedes a sweep.
 //!
 //! A regression whose plan no longer happens has not passed. That is usual after a fix, which moves the sites of a program. So the
-//! search makes up for each missing fault: by [retries](super::retries) of the same plan in which it does happen, or else by seeds
+//! search makes up for each missing fault: by retries of the same plan in which it does happen, or else by seeds
 //! that have enough faults of its kind.
 
 use std::{
@@ -18,12 +18,11 @@ use sim_engine::{
     util::{interrupt, text},
 };
 
-use super::{progress::Progress, simulation::Simulation};
+use super::{policy::interface::Regression, progress::Progress, simulation::Simulation};
 use crate::{
     node::checks::CONFIGURATION,
     runner::cancellation,
     verdict::{
-        drift,
         failure::{self, Failure, invalid},
         omissions::has_unknown_requests,
         outcomes,
@@ -183,11 +182,9 @@ impl Simulation {
             let omitted = omissions::omitted(&verdict);
             let mut replayed = Replayed::default();
             let mut struck = Vec::new();
-            if drift::is_inconclusive(&plan, &verdict) {
-                let began = Instant::now();
-                let retries = sim.retries_of(&plan, &verdict, &path);
-                let result = retries.run(runner, time_for_retries, &progress)?;
-
+            let began = Instant::now();
+            let regression = Regression { path: &path, plan: &plan, verdict: &verdict, time_limit: time_for_retries };
+            if let Some(result) = sim.policy().retry(runner, &regression, &progress)? {
                 replayed.retry_time = began.elapsed();
                 replayed.gap = Some(format!(
                     "the exact run that {name} was saved from: {}, and a replay names what has changed",

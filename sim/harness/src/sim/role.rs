@@ -4,6 +4,7 @@ use std::{any::Any, fmt::Debug, marker::PhantomData, ops::RangeInclusive};
 
 use sim_engine::{platform::site::Config, util::random::Random};
 
+use super::simulation::{Search, Simulation};
 use crate::node::{
     boxed_node::{Goal, NodeType, Predicate, agreement, in_role, predicate},
     interface::{Input, Io, Node},
@@ -35,6 +36,27 @@ pub(super) struct BoxedRole {
     pub(super) agreements: Vec<Goal>,
     /// The role that takes its administrative steps, if it has any.
     pub(super) admin: Option<fn() -> RoleOptions>,
+    search: Option<&'static Search>,
+}
+
+impl Simulation {
+    pub(super) fn add_server_role(&mut self, role: BoxedRole) {
+        let BoxedRole { options, always, eventually, agreements, admin, search } = role;
+        self.add_named_role(options);
+        self.search = self.search.or(search);
+        self.checks.selector = self.search.map(|search| search.selector);
+
+        self.checks.always.extend(always);
+        for (name, holds) in eventually {
+            self.checks.eventually(name, holds);
+        }
+        for agreement in agreements {
+            self.checks.converges(agreement);
+        }
+        if let Some(admin) = admin {
+            self.add_admin(admin);
+        }
+    }
 }
 
 /// A named group of nodes of the type `N`, in a system that has several kinds of server.
@@ -133,13 +155,15 @@ impl<N: Node> Role<N> {
             eventually: Vec::new(),
             agreements: Vec::new(),
             admin: None,
+            search: None,
         };
         Self { inner, node: PhantomData }
     }
 
-    /// Declares that the nodes run a program.
+    /// Declares that the nodes run a program. Any cluster that gets the role then has this search.
     #[doc(hidden)]
-    pub fn program(mut self, traits: ProgramTraits) -> Self {
+    pub fn program(mut self, traits: ProgramTraits, search: &'static Search) -> Self {
+        self.inner.search = Some(search);
         self.inner.options.program = Some(traits);
         self
     }

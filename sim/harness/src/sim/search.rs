@@ -45,7 +45,7 @@ const SEEDS_VARIABLE: &str = "HARNESS_SEEDS";
 
 impl Simulation {
     /// Replays the saved regressions, and then runs the seeds on all cores.
-    pub(super) fn run(&self) -> Result<Summary, Box<Failure>> {
+    pub fn run(&self) -> Result<Summary, Box<Failure>> {
         self.validate()?;
         if let Some(path) = env::var_os(SCENARIO_VARIABLE) {
             self.replay(path.as_ref())?;
@@ -68,7 +68,7 @@ impl Simulation {
             logs: None,
         };
 
-        dated.policy().rehearsed()?.guard(move |sim, runner| {
+        dated.rehearsed()?.guard(move |sim, runner| {
             let swept = sim.policy().sweep(runner, &sweep, None, &Progress::hidden())?.swept;
             sim.check_seeds(runner, &swept, &regressions.failures, &sim.output.regressions())?;
             if seed.is_none() {
@@ -79,7 +79,7 @@ impl Simulation {
     }
 
     /// Runs `job` with a watchdog for endless steps.
-    pub(super) fn guard<R: Send + 'static>(
+    pub fn guard<R: Send + 'static>(
         &self,
         job: impl Fn(&Self, &Runner) -> Result<R, Box<Failure>> + Send + Sync + 'static,
     ) -> Result<R, Box<Failure>> {
@@ -172,7 +172,7 @@ impl Simulation {
 
     /// Makes one pass over the seeds, in which each has `runs`. After a seed, `progress` receives the number of seeds
     /// that are done, and that seed's failure.
-    pub(super) fn sweep_pass(
+    pub fn sweep_pass(
         &self,
         runner: &Runner,
         sweep: &Sweep,
@@ -206,7 +206,8 @@ impl Simulation {
         runner.cancellable(|| controlled_sweep(sweep, &runs, &control)).map_err(invalid)
     }
 
-    pub(super) fn describe_progress(&self, sweep: &Sweep, done: u64, is_aimed: bool) -> String {
+    /// Describes a pass of a sweep in which `done` seeds have finished.
+    pub fn describe_progress(&self, sweep: &Sweep, done: u64, is_aimed: bool) -> String {
         match self.time_limit {
             Some(limit) => {
                 format!("{} done; the last starts by {} s", count(done, "seed"), limit.as_secs())
@@ -219,7 +220,7 @@ impl Simulation {
     }
 
     /// Adds a failure to those that a sweep reports, unless they have its like or are complete. Shrinking is costly.
-    pub(super) fn is_new_failure(&self, seen: &mut Vec<Violation>, violation: &Violation) -> bool {
+    pub fn is_new_failure(&self, seen: &mut Vec<Violation>, violation: &Violation) -> bool {
         let limit = if self.keeps_going { MAX_FAILURES } else { 1 };
         let is_new = seen.len() < limit && !seen.iter().any(|it| is_same_failure(it, violation));
         seen.extend(is_new.then(|| violation.clone()));

@@ -83,7 +83,7 @@ impl Simulation {
     }
 
     /// Saves a plan that has shown `violation`, and reports its replay.
-    pub(super) fn save_and_replay(
+    pub fn save_and_replay(
         &self,
         runner: &Runner,
         mut plan: Plan,
@@ -98,7 +98,7 @@ impl Simulation {
     }
 
     /// Shrinks a scenario within the test's budget. `run_cached` may supply the verdict of a candidate more cheaply.
-    pub(super) fn shrink(
+    pub fn shrink(
         &self,
         runner: &Runner,
         scenario: &Plan,

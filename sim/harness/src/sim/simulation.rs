@@ -5,9 +5,10 @@ use std::{any::TypeId, ops::RangeInclusive, path::PathBuf, sync::Arc, time::Dura
 use sim_engine::{
     input::{fault_table::FaultName, scenario::StoryStyle},
     platform::{debugger::Debugger, tcp::capture::CaptureFormat},
+    story::timeline::selector::Selector,
 };
 
-use super::role::BoxedRole;
+use super::policy::interface::Policy;
 use crate::{
     generate::settings::Settings,
     node::{
@@ -17,32 +18,49 @@ use crate::{
         context::NoMessage,
         role::{Purpose, RoleOptions},
     },
-    verdict::failure::Output,
+    verdict::failure::{Failure, Output},
 };
+
+/// The search that a kind of node brings to its cluster, in place of that of state machines and services.
+pub struct Search {
+    /// Returns a simulation with the settings that it must measure before a sweep.
+    pub rehearse: fn(&Simulation) -> Result<Simulation, Box<Failure>>,
+    /// Returns the policy of a simulation.
+    pub policy: fn(&Simulation) -> Box<dyn Policy + '_>,
+    /// Chooses the lines of its stories.
+    pub selector: &'static dyn Selector,
+}
 
 /// The content of a [`Sim`](crate::Sim).
 #[derive(Clone)]
-pub(super) struct Simulation {
-    pub(super) settings: Settings,
+pub struct Simulation {
+    /// The search of programs, if a role has one.
+    pub(super) search: Option<&'static Search>,
+    /// The options from which plans are generated.
+    pub settings: Settings,
     /// The settings as the test has given them, if a rehearsal has changed them.
-    pub(super) given_settings: Option<Settings>,
+    pub given_settings: Option<Settings>,
     /// A hash of the project's files that the rehearsal and the probe have read.
-    pub(super) project_hash: Option<u64>,
-    pub(super) checks: Checks,
-    pub(super) output: Output,
+    pub project_hash: Option<u64>,
+    /// The roles, and all that is checked in a run.
+    pub checks: Checks,
+    /// The places of saved failures and reports.
+    pub output: Output,
     /// The file for the page of a sweep, if it gets one.
-    pub(super) sweep_page: Option<PathBuf>,
+    pub sweep_page: Option<PathBuf>,
     pub(super) capture_format: Option<CaptureFormat>,
     pub(super) debugger: Option<Debugger>,
-    pub(super) seeds: u64,
-    pub(super) aimed_runs: Option<u32>,
+    pub(crate) seeds: u64,
+    /// The number of aimed runs of each seed, if the test has set it.
+    pub aimed_runs: Option<u32>,
     /// The names of the `sometimes` assertions that must be evaluated.
     pub(super) reached: Vec<&'static str>,
     pub(super) shrink_for: Duration,
-    pub(super) shrink_runs: Option<usize>,
-    pub(super) time_limit: Option<Duration>,
+    /// The number of runs that shrinking may take, if it counts them.
+    pub shrink_runs: Option<usize>,
+    pub(crate) time_limit: Option<Duration>,
     /// Whether the test has set the warm-up.
-    pub(super) has_warm_up: bool,
+    pub has_warm_up: bool,
     /// Whether a sweep goes on after a failure.
     pub(super) keeps_going: bool,
     /// The fault points that the test has declared.
@@ -63,6 +81,7 @@ impl Simulation {
     /// Creates a simulation with the defaults.
     pub(super) fn new(node_type: NodeType) -> Self {
         let mut simulation = Self {
+            search: None,
             settings: Settings::default(),
             given_settings: None,
             project_hash: None,
@@ -192,22 +211,6 @@ impl Simulation {
             ));
         }
         self.add_role(role);
-    }
-
-    pub(super) fn add_server_role(&mut self, role: BoxedRole) {
-        let BoxedRole { options, always, eventually, agreements, admin } = role;
-        self.add_named_role(options);
-
-        self.checks.always.extend(always);
-        for (name, holds) in eventually {
-            self.checks.eventually(name, holds);
-        }
-        for agreement in agreements {
-            self.checks.converges(agreement);
-        }
-        if let Some(admin) = admin {
-            self.add_admin(admin);
-        }
     }
 
     /// Adds the host that takes the administrative steps, unless there is one.

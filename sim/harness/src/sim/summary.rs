@@ -1,22 +1,21 @@
 //! The verdict on a sweep whose runs all passed: whether it showed anything, and what it left unchecked.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use sim_engine::{
     explore::sweep::SweepResult,
-    record::tally::{AGE_LIMIT, Tally, Topic},
+    record::tally::{Tally, Topic},
     util::text::{self, count},
 };
 
 use super::{
     fault_grid,
     gaps::{Gap, GapKind},
+    policy::interface::Screen,
     regressions::Regressions,
-    screen::Screen,
     simulation::Simulation,
 };
 use crate::{
-    generate::programs::FIRST_AGED_SEED,
     node::fault_points::FAULT_POINT,
     runner::director::{ADMIN_STEP, READY},
     verdict::{
@@ -28,12 +27,13 @@ use crate::{
 };
 
 /// The event that counts aimed runs.
-pub(super) const AIMED_RUN: &str = "aimed run";
+pub const AIMED_RUN: &str = "aimed run";
 /// The event that counts the runs in a cluster that has aged.
-pub(super) const AGED_RUN: &str = "aged run";
-/// The events that count the runs with a single fault: those that are the first of their seeds, and the others.
-pub(super) const SINGLE_FAULT_RUN: &str = "first run with a single fault";
-pub(super) const FURTHER_SINGLE_FAULT_RUN: &str = "further run with a single fault";
+pub const AGED_RUN: &str = "aged run";
+/// The event that counts the runs with a single fault that are the first of their seeds.
+pub const SINGLE_FAULT_RUN: &str = "first run with a single fault";
+/// The event that counts the other runs with a single fault.
+pub const FURTHER_SINGLE_FAULT_RUN: &str = "further run with a single fault";
 /// The number of runs that must try a case before its absence is a failure, and not chance.
 const MIN_RUNS: u64 = 20;
 
@@ -72,8 +72,9 @@ pub struct Summary {
     pub swept: SweepResult,
     /// The limits of the pass, in words for people.
     pub not_checked: Vec<String>,
-    /// The means for the command line to abridge it, if the test has images.
-    screen: Option<Screen>,
+    /// The same with their kinds, and the means for the command line to choose among them.
+    gaps: Vec<Gap>,
+    screen: Option<Arc<dyn Screen>>,
 }
 
 impl fmt::Display for Summary {
@@ -84,25 +85,23 @@ impl fmt::Display for Summary {
 
 impl Summary {
     pub(super) fn new(regressions: usize, swept: SweepResult, not_checked: Vec<String>) -> Self {
-        Self { regressions, swept, not_checked, screen: None }
+        Self { regressions, swept, not_checked, gaps: Vec::new(), screen: None }
     }
 
     /// Lists work that has not ended, before all other gaps.
     pub(super) fn prepend_gap(&mut self, text: String) {
-        if let Some(screen) = &mut self.screen {
-            screen.prepend(GapKind::Unfinished.gap(&text));
-        }
+        self.gaps.insert(0, GapKind::Unfinished.gap(&text));
         self.not_checked.insert(0, text);
     }
 
     /// Returns the text that the command line prints by default.
     pub(super) fn abridged(&self) -> String {
         let mut text = String::new();
-        self.write(&mut text, self.screen.as_ref()).expect("a string takes any text");
+        self.write(&mut text, self.screen.as_deref()).expect("a string takes any text");
         text
     }
 
-    fn write(&self, f: &mut dyn fmt::Write, screen: Option<&Screen>) -> fmt::Result {
+    fn write(&self, f: &mut dyn fmt::Write, screen: Option<&dyn Screen>) -> fmt::Result {
         let SweepResult { seeds, tally, simulated_us, wall, .. } = &self.swept;
         if *seeds == 0 {
             return write!(f, "the scenario passed");
@@ -166,7 +165,7 @@ impl Summary {
             write!(f, "\nnot checked:")?;
         }
         let gap_lines = match screen {
-            Some(screen) => screen.gap_lines(text::width()),
+            Some(screen) => screen.gap_lines(&self.gaps, text::width()),
             None => self.not_checked.iter().map(|gap| wrapped_entry(gap)).collect(),
         };
         for line in gap_lines {
@@ -180,7 +179,8 @@ fn wrapped_entry(entry: &str) -> String {
     text::wrapped(&format!("  {entry}"), text::width(), 4).trim_end().into()
 }
 
-fn single_fault_runs(tally: &Tally) -> u64 {
+/// Returns the number of runs that have had a single fault.
+pub fn single_fault_runs(tally: &Tally) -> u64 {
     tally.count(Topic::Event, SINGLE_FAULT_RUN)
         + tally.count(Topic::Event, FURTHER_SINGLE_FAULT_RUN)
 }
@@ -233,7 +233,7 @@ impl Simulation {
         if let Some(doubt) = escapes::final_doubt(tally) {
             return Err(invalid(format!("there is no verdict, because of {doubt}")));
         }
-        self.check_program_coverage(swept)?;
+        self.policy().check_coverage(swept)?;
 
         let cases = stats::cases(tally);
         let kinds: Vec<&str> =
@@ -278,44 +278,11 @@ impl Simulation {
 
     pub(super) fn summary(&self, regressions: &Regressions, swept: SweepResult) -> Summary {
         let mut gaps = self.gaps(&swept.tally);
-        gaps.extend(self.missing_single_faults(&swept.tally));
-        gaps.extend(self.missing_age(&swept.tally));
+        gaps.extend(self.policy().gaps(&swept.tally));
         gaps.extend(GapKind::Coverage.gaps(&regressions.gaps));
 
         let not_checked = gaps.iter().map(|gap| gap.text.clone()).collect();
-        let screen = (!self.checks.images().is_empty()).then(|| Screen::new(gaps, &self.checks));
-        Summary { regressions: regressions.count, swept, not_checked, screen }
-    }
-
-    /// Describes the periodic work that no run has met.
-    fn missing_age(&self, tally: &Tally) -> Option<Gap> {
-        // Only programs have sites.
-        if self.settings.steering.sites.is_empty() || self.settings.is_fault_free {
-            return None;
-        }
-
-        let text = match tally.checks().find_map(|(name, _)| name.strip_prefix(AGE_LIMIT)) {
-            Some(limit) => limit.into(),
-            None if self.has_aged_runs() => format!(
-                "periodic work, such as a checkpoint after a minute (`--from {FIRST_AGED_SEED}`)"
-            ),
-            None => "periodic work, because this test has no aged runs".to_owned(),
-        };
-        Some(GapKind::General.gap(text))
-    }
-
-    pub(super) fn has_aged_runs(&self) -> bool {
-        self.aimed_runs != Some(0) && self.settings.has_aged_runs(&self.checks)
-    }
-
-    fn missing_single_faults(&self, tally: &Tally) -> Option<Gap> {
-        let planned = self.settings.single_faults(&self.checks).len() as u64;
-        let missing = planned.saturating_sub(single_fault_runs(tally));
-        let seeds = planned.div_ceil(self.min_runs_per_seed());
-        (missing > 0).then(|| {
-            GapKind::Coverage.gap(format!(
-                "{missing} of the {planned} single faults of the services (`--from 0 --seeds {seeds}`)"
-            ))
-        })
+        let screen = self.policy().screen();
+        Summary { regressions: regressions.count, swept, not_checked, gaps, screen }
     }
 }

@@ -64,7 +64,7 @@ struct Traffic {
 }
 
 /// The operator of one run.
-pub(crate) struct Auditor {
+pub struct Auditor {
     seed: u64,
     pub(crate) shared: Rc<Shared>,
     heal_at: Duration,

@@ -30,7 +30,7 @@ const MAX_STORY_LINES: usize = 3;
 const MAX_WHAT_CHARS: usize = 200;
 
 /// Returns a plan without any record of an earlier run.
-pub(crate) fn unrecorded(plan: &Plan) -> Plan {
+pub fn unrecorded(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     plan.extension.saved_run = None;
     plan.extension.host_files.clear();
@@ -39,7 +39,7 @@ pub(crate) fn unrecorded(plan: &Plan) -> Plan {
 }
 
 /// Records a failed run in its plan.
-pub(crate) fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
+pub fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
     plan.extension.saved_run = verdict.violation.as_ref().map(|violation| SavedRun {
         log_hash: log_hash(verdict),
         property: violation.property.into(),
@@ -58,7 +58,7 @@ pub(crate) fn record(plan: &mut Plan, verdict: &Verdict<Adapter>) {
 }
 
 /// Hashes the project's files that a run has read.
-pub(crate) fn hash_of_project(reads: &HostReads) -> u64 {
+pub fn hash_of_project(reads: &HostReads) -> u64 {
     let describe = |path: String| format!("{path} {:?}", hash_of(&path, reads).ok());
     hash_of_names(reads.project_files().into_iter().map(describe))
 }
@@ -88,7 +88,7 @@ fn hash_of(shown: &str, reads: &HostReads) -> io::Result<String> {
 }
 
 /// Returns whether a run of programs has passed, and is not known to be the saved one.
-pub(crate) fn is_inconclusive(plan: &Plan, verdict: &Verdict<Adapter>) -> bool {
+pub fn is_inconclusive(plan: &Plan, verdict: &Verdict<Adapter>) -> bool {
     let saved = plan.extension.saved_run.as_ref();
     plan.cluster.checks.run_settings().may_diverge
         && verdict.violation.is_none()

@@ -13,7 +13,7 @@ use crate::node::link::FinalGap;
 /// The property that a node violates if it changes a real file, opens a real socket or starts a thread.
 pub(crate) const ESCAPE: &str = "escape";
 /// The prefix under which a tally counts the runs with something that they could not check.
-pub(crate) const NOT_CHECKED: &str = "not checked: ";
+pub const NOT_CHECKED: &str = "not checked: ";
 /// The prefix under which it also counts those that a node had when its run ended.
 const FINAL_GAP: &str = "left at the end of a run: ";
 /// The prefix under which it also counts those that may hide a failure.

@@ -106,7 +106,7 @@ pub struct Failure {
 
 impl Failure {
     /// Creates a failure that has no run to show.
-    pub(crate) fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
+    pub fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
     }
 
@@ -141,7 +141,7 @@ impl Failure {
 }
 
 /// Returns the failure for a mistake in the options.
-pub(crate) fn invalid(error: impl ToString) -> Box<Failure> {
+pub fn invalid(error: impl ToString) -> Box<Failure> {
     Failure::new(CONFIGURATION, error.to_string())
 }
 
@@ -188,12 +188,12 @@ impl std::error::Error for Failure {}
 
 /// Where a test's files go, and how its failures are replayed.
 #[derive(Clone, Debug)]
-pub(crate) struct Output {
+pub struct Output {
     /// The name of the test, or `None` outside a test.
     test: Option<String>,
     pub(crate) directory: Option<PathBuf>,
     /// Whether the failure is replayed by the `replay` subcommand of this program.
-    pub(crate) is_command_line: bool,
+    pub is_command_line: bool,
     /// Whether long work reports its progress in lines, when there is no terminal.
     pub(crate) prints_progress: bool,
     /// Whether a fuzzer finds the failure, which a test of unknown name then replays.
@@ -201,7 +201,7 @@ pub(crate) struct Output {
     /// The words before the arguments of `replay`, if they are not this program and that subcommand.
     pub(crate) replay_command: Option<String>,
     /// The date of the seeds, without which a command would run others.
-    pub(crate) date: Option<Date>,
+    pub date: Option<Date>,
 }
 
 impl Output {
@@ -232,7 +232,7 @@ impl Output {
     }
 
     /// Returns the directory for files that are not kept: under the target directory that holds this program, if any.
-    pub(crate) fn scratch(&self) -> PathBuf {
+    pub fn scratch(&self) -> PathBuf {
         let program = env::current_exe().unwrap_or_default();
         let target = program.ancestors().find(|dir| dir.join("CACHEDIR.TAG").exists());
         let default = || target.unwrap_or(Path::new("target")).join("harness").join(self.name());
@@ -246,11 +246,7 @@ impl Output {
     }
 
     /// Saves a plan as the [checkpoint](Self::checkpoint) of a seed, or of shrinking, and returns the path.
-    pub(crate) fn save_checkpoint(
-        &self,
-        seed: Option<u64>,
-        plan: &Plan,
-    ) -> Result<PathBuf, Box<Failure>> {
+    pub fn save_checkpoint(&self, seed: Option<u64>, plan: &Plan) -> Result<PathBuf, Box<Failure>> {
         create_failure_directory(&self.scratch())?;
         let path = self.checkpoint(seed);
         write(&path, &plan.text()).map(|()| path)
@@ -352,7 +348,7 @@ impl Output {
     }
 
     /// Returns the story of a run of the file `path`. If the run has failed, also writes its report.
-    pub(crate) fn report(
+    pub fn report(
         &self,
         scenario: &Plan,
         verdict: &Verdict<Adapter>,
@@ -418,7 +414,7 @@ pub(crate) fn create_failure_directory(path: &Path) -> Result<(), Box<Failure>> 
 }
 
 /// Writes a file, creating its directory.
-pub(crate) fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Box<Failure>> {
+pub fn write(path: &Path, text: &(impl AsRef<[u8]> + ?Sized)) -> Result<(), Box<Failure>> {
     let written =
         path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
     written.map_err(|error| {

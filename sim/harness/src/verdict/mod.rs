@@ -4,7 +4,7 @@
 
 pub(crate) mod auditor;
 pub(crate) mod check_input;
-pub(crate) mod drift;
+pub mod drift;
 pub(crate) mod escapes;
 pub(crate) mod explanations;
 pub(crate) mod failure;
@@ -13,7 +13,7 @@ pub(crate) mod futility;
 mod narrator;
 pub(crate) mod observer;
 pub(crate) mod omissions;
-pub(crate) mod outcomes;
+pub mod outcomes;
 pub(crate) mod properties;
 pub(crate) mod requests;
 pub(crate) mod role_faults;

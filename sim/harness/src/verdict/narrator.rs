@@ -9,7 +9,10 @@ use sim_engine::{
     interface::system::{RecordedOperationOf, System as _},
     platform::limits::Hashed,
     run::Verdict,
-    story::narrator::{self, HasNarrator, Narrator},
+    story::{
+        narrator::{self, HasNarrator, Narrator},
+        timeline::selector::Selector,
+    },
 };
 
 use super::properties::SCRIPT;
@@ -17,7 +20,7 @@ use crate::node::{
     adapter::Adapter,
     boxed_node::BoxedMessage,
     boxed_spec::BoxedValue,
-    scenario::{Call, Cluster},
+    scenario::{Call, Cluster, Scenario},
     task::RequestWording,
 };
 
@@ -36,7 +39,7 @@ struct ShownSegment {
 
 /// The narrator, which describes messages in the node's own words.
 #[derive(Default)]
-pub(crate) struct NodeNarrator {
+pub struct NodeNarrator {
     segments: BTreeSet<ShownSegment>,
     style: StoryStyle,
     wording: RequestWording,
@@ -61,6 +64,10 @@ impl NodeNarrator {
 
 impl HasNarrator for Adapter {
     type Narrator = NodeNarrator;
+
+    fn selector(scenario: &Scenario) -> Option<&'static dyn Selector> {
+        scenario.cluster.checks.selector
+    }
 }
 
 impl Narrator<Adapter> for NodeNarrator {

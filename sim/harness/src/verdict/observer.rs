@@ -32,7 +32,7 @@ pub(crate) const CONFLICTING_REPLY: &str = "conflicting reply";
 
 /// The observer of each step: it checks the invariants, and records notes, statuses and assertions.
 #[derive(Default)]
-pub(crate) struct Observer {
+pub struct Observer {
     steps: u64,
     statuses: BTreeMap<u32, String>,
     /// For each node that has started, the time of its first restart.

@@ -61,8 +61,14 @@ pub(crate) fn is_counter(name: &str) -> bool {
     .any(|prefix| name.starts_with(prefix))
 }
 
-pub(crate) fn operation_label(name: &str) -> String {
+/// Returns the label under which an operation is counted.
+pub fn operation_label(name: &str) -> String {
     format!("operation {name:?}")
+}
+
+/// Returns whether the operation or the task with this label was tried.
+pub fn has_run(label: &str, tally: &Tally) -> bool {
+    attempts(tally).any(|it| it.label == label)
 }
 
 /// Iterates over the counters with a prefix, without it.
@@ -158,23 +164,26 @@ pub(crate) fn count_operations(
 }
 
 /// The outcomes of one operation or task in a sweep.
-pub(crate) struct Attempts<'a> {
-    pub(crate) label: &'a str,
-    pub(crate) total: u64,
-    pub(crate) successes: u64,
+pub struct Attempts<'a> {
+    /// The label of the operation or the task.
+    pub label: &'a str,
+    /// The number of attempts.
+    pub total: u64,
+    /// The number of those that have succeeded.
+    pub successes: u64,
     pub(crate) commonest_error: Option<&'a str>,
     pub(crate) sample: Option<&'a str>,
 }
 
 impl Attempts<'_> {
     /// Describes them for a summary.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         format!("{}: {} of {} succeeded", self.label, self.successes, self.total)
     }
 }
 
 /// Returns the outcomes of all that a sweep has tried.
-pub(crate) fn attempts(tally: &Tally) -> impl Iterator<Item = Attempts<'_>> {
+pub fn attempts(tally: &Tally) -> impl Iterator<Item = Attempts<'_>> {
     counters(tally, ATTEMPTS.into()).map(|(label, total)| {
         let commonest = |prefix| {
             let texts = counters(tally, format!("{prefix}{label}\t"));
@@ -197,7 +206,7 @@ pub(crate) fn attempts(tally: &Tally) -> impl Iterator<Item = Attempts<'_>> {
 }
 
 /// Returns each assertion in the programs' code, with the number of times that it was reported as reached.
-pub(crate) fn assertions(tally: &Tally) -> impl Iterator<Item = (&str, u64)> {
+pub fn assertions(tally: &Tally) -> impl Iterator<Item = (&str, u64)> {
     counters(tally, ASSERTION.into())
 }
 

@@ -195,13 +195,13 @@ fn violation_of(Anomaly { name, explanation, operations, .. }: Anomaly) -> Viola
 
 /// The only property of a finished run.
 #[derive(Clone, Copy, VariantArray)]
-pub(crate) enum HistoryProperty {
+pub enum HistoryProperty {
     Linearizability,
 }
 
 /// A finished run's history, with the checks to apply.
 #[derive(Clone)]
-pub(crate) struct Evidence {
+pub struct Evidence {
     history: Vec<RecordedOperationOf<Adapter>>,
     cluster: Cluster,
     /// The time by which every node had restarted.

@@ -23,6 +23,7 @@ use crate::{
         task::{Definition, TaskBody, with_test_timeout},
     },
     protocol::{Exchange, Protocol, Tool},
+    search::SEARCH,
     web::{
         exploration::Exploration,
         workload::{WebLoad, WebVocabulary},
@@ -168,7 +169,7 @@ impl Program {
             mistake: resolved.err(),
         };
 
-        let mut role = Role::new(name, sizes).program(traits).duties(duties);
+        let mut role = Role::new(name, sizes).program(traits, &SEARCH).duties(duties);
         if self.is_job() {
             role = role.reliable();
         }

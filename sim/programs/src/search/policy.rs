@@ -3,9 +3,23 @@
 use std::{
     cell::Cell,
     path::Path,
-    sync::{Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
 };
 
+use harness::{
+    Failure,
+    arguments::ReplayArgs,
+    guest::CONFIGURATION,
+    policy::{
+        Policy, Regression, Retried, Screen, Simulation,
+        plans::Plan,
+        reports::{Gap, NOT_CHECKED, Progress, drift, write},
+        runs::{
+            AGED_RUN, AIMED_RUN, Adapter, FURTHER_SINGLE_FAULT_RUN, Runner, SINGLE_FAULT_RUN,
+            combine,
+        },
+    },
+};
 use sim_engine::{
     check::violation::Violation,
     events::log::without_detail,
@@ -13,18 +27,12 @@ use sim_engine::{
         determinism::{is_nondeterministic, recheck},
         shard::run::ShardRun,
         shrink::{ShrinkResult, is_same_failure},
-        sweep::{Failed, RERUN_INTERVAL, Reruns, Sweep, SweepState},
+        sweep::{Failed, RERUN_INTERVAL, Reruns, Sweep, SweepResult, SweepState},
     },
-    platform::{
-        prefix_cache::CacheScope,
-        role_site::{self, RoleSite},
-    },
+    platform::prefix_cache::CacheScope,
     record::{
-        costs::Costs,
-        cpu_time::CpuLedger,
         host_reads::HostReads,
         tally::{AGE_LIMIT, Tally, Topic},
-        wait_loops::WaitLoops,
     },
     run::{EXIT, Verdict},
     story::timeline,
@@ -36,71 +44,23 @@ use sim_engine::{
     workload::LINEARIZABILITY,
 };
 
-use super::interface::{Policy, combine};
-use crate::{
-    generate::programs::{BACKLOG, SingleFault, is_aged_seed},
-    node::{adapter::Adapter, checks::CONFIGURATION, role::Purpose, scenario::Plan},
-    runner::{
-        Runner,
-        director::probe::{LATENCY_US, RECOVERY_US},
-    },
-    sim::{
-        arguments::ReplayArgs,
-        progress::Progress,
-        simulation::Simulation,
-        summary::{AGED_RUN, AIMED_RUN, FURTHER_SINGLE_FAULT_RUN, SINGLE_FAULT_RUN},
-    },
-    verdict::{
-        drift,
-        escapes::NOT_CHECKED,
-        failure::{self, Failure},
-    },
+use super::{
+    coverage,
+    generate::{BACKLOG, ProgramSettings, SingleFault, is_aged_seed},
+    rehearsal,
+    retries::Retries,
+    screen::StackScreen,
 };
 
-/// The multiple of milliseconds to which a measured warm-up is rounded up.
-const WARM_UP_STEP_MS: u64 = 100;
 /// The early seeds of a sweep that run twice. They differ in kind, and come too late to delay most failures.
 const EARLY_RERUNS: [u64; 2] = [17, 18];
 
 pub(super) struct ProgramPolicy<'a> {
-    pub(super) sim: &'a Simulation,
+    sim: &'a Simulation,
+    settings: ProgramSettings,
 }
 
 impl Policy for ProgramPolicy<'_> {
-    /// Starts the programs once without faults, so that a mistake in the options gets a quick error. Then measures their recovery.
-    fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
-        let mut sim = self.sim.clone();
-        sim.checks.cpu_time = CpuLedger::default();
-        sim.checks.wait_loops = WaitLoops::default();
-        if sim.checks.has_role_for(Purpose::Script) {
-            return Ok(sim);
-        }
-
-        sim.given_settings = Some(sim.settings.clone());
-        let reads = HostReads::default();
-        let shared = reads.clone();
-        let ready_ms =
-            sim.guard(move |sim, runner| runner.cancellable(|| sim.rehearse(runner, &shared)))?;
-        if !sim.has_warm_up {
-            // Other seeds take somewhat longer.
-            sim.settings.warm_up_ms = (ready_ms + ready_ms / 4).next_multiple_of(WARM_UP_STEP_MS);
-        }
-
-        let shared = reads.clone();
-        let tally =
-            sim.guard(move |sim, runner| runner.cancellable(|| sim.probe(runner, &shared)))?;
-        sim.project_hash = Some(drift::hash_of_project(&reads));
-
-        let steering = &mut sim.settings.steering;
-        steering.recovery_ms = tally.count(Topic::Event, RECOVERY_US) / 1_000;
-        steering.costs = Costs::of(&tally);
-        steering.wakes = role_site::wakes(&tally);
-        steering.latency_us = tally.count(Topic::Event, LATENCY_US);
-        steering.capacity = sim.checks.time_limit_us().checked_div(steering.latency_us);
-        steering.sites = RoleSite::all(&tally).map(|(site, _)| site).collect();
-        Ok(sim)
-    }
-
     fn plan(&self, seed: u64, round: u32) -> Plan {
         self.plan_after(seed, round, &Tally::default())
     }
@@ -185,7 +145,7 @@ impl Policy for ProgramPolicy<'_> {
         let verdict = runner.run_repeatably(&plan)?;
         if verdict.violation.is_some() {
             drift::record(&mut plan, &verdict);
-            failure::write(path, &plan.text())?;
+            write(path, &plan.text())?;
         }
         self.sim.output.report(&plan, &verdict, path)
     }
@@ -193,9 +153,46 @@ impl Policy for ProgramPolicy<'_> {
     fn validate_replay(&self, _: &ReplayArgs) -> Result<(), Box<Failure>> {
         Ok(())
     }
+
+    fn check_start(&self, runner: &Runner) -> Result<(), Box<Failure>> {
+        rehearsal::rehearse(self.sim, runner, &HostReads::default()).map(drop)
+    }
+
+    /// Retries a regression unless its replay is known to be the saved run.
+    fn retry(
+        &self,
+        runner: &Runner,
+        regression: &Regression<'_>,
+        progress: &Progress,
+    ) -> Result<Option<Retried>, Box<Failure>> {
+        if !drift::is_inconclusive(regression.plan, regression.verdict) {
+            return Ok(None);
+        }
+        Retries::new(self.sim, regression).run(runner, regression.time_limit, progress).map(Some)
+    }
+
+    fn check_coverage(&self, swept: &SweepResult) -> Result<(), Box<Failure>> {
+        coverage::check(&self.sim.checks, swept)
+    }
+
+    fn gaps(&self, tally: &Tally) -> Vec<Gap> {
+        let single_faults = coverage::missing_single_faults(self.sim, tally);
+        single_faults.into_iter().chain(coverage::missing_age(self.sim, tally)).collect()
+    }
+
+    fn screen(&self) -> Option<Arc<dyn Screen>> {
+        if self.sim.checks.images().is_empty() {
+            return None;
+        }
+        Some(Arc::new(StackScreen::new(&self.sim.checks)))
+    }
 }
 
-impl ProgramPolicy<'_> {
+impl<'a> ProgramPolicy<'a> {
+    pub(super) fn new(sim: &'a Simulation) -> Self {
+        Self { sim, settings: ProgramSettings::of(sim) }
+    }
+
     /// Runs the seed at an `offset` of a sweep. If it fails, only its last run is repeated. The sweep's first run sets `first_hash`.
     fn run_seed(
         &self,
@@ -285,14 +282,14 @@ impl ProgramPolicy<'_> {
     /// Returns the fault of a run, if it is one of the first of a stack. Those count from seed 0, whichever seeds a sweep has.
     fn single_fault(&self, seed: u64, round: u32) -> Option<SingleFault> {
         let position = seed.checked_mul(self.sim.min_runs_per_seed())?.checked_add(round.into())?;
-        let faults = self.sim.settings.single_faults(&self.sim.checks);
+        let faults = self.settings.single_faults(&self.sim.checks);
         let is_certain = u64::from(round) < self.sim.min_runs_per_seed();
         faults.get(usize::try_from(position).ok()?).copied().filter(|_| is_certain)
     }
 
     /// Generates a run of a seed. `earlier` has the counters of the seed's earlier runs.
     fn plan_after(&self, seed: u64, round: u32, earlier: &Tally) -> Plan {
-        let Simulation { settings, checks, .. } = self.sim;
+        let Self { settings, sim: Simulation { checks, .. } } = self;
         match self.single_fault(seed, round) {
             Some(fault) => settings.single_fault_plan(fault, seed, round, checks),
             None => settings.program_plan(seed, round, earlier, checks),
@@ -302,7 +299,7 @@ impl ProgramPolicy<'_> {
     /// Runs the long probe, and returns its counters, or the plan that fails.
     fn run_long_probe(&self, runner: &Runner) -> Result<Tally, Box<Plan>> {
         quiet_this_thread();
-        let plan = |drains| self.sim.settings.long_probe(drains, &self.sim.checks);
+        let plan = |drains| self.settings.long_probe(drains, &self.sim.checks);
         let run = |drains| {
             let mut plan = plan(drains);
             plan.cluster.is_long_probe = true;
@@ -327,7 +324,7 @@ impl ProgramPolicy<'_> {
 
     /// Generates the aged run of a seed, if the cluster has periodic work. If the long probe fails, that is the run.
     fn aged_plan(&self, runner: &Runner, seed: u64, counters: &mut Tally) -> Option<Plan> {
-        let Simulation { settings, checks, .. } = self.sim;
+        let Self { settings, sim: Simulation { checks, .. } } = self;
         let probed = match runner.long_probe.get_or_init(|| self.run_long_probe(runner)) {
             Ok(probed) => probed,
             Err(failing) => return Some(Plan::clone(failing)),
@@ -360,7 +357,8 @@ impl ProgramPolicy<'_> {
             total = combine(total, next);
         }
 
-        let is_due = total.violation.is_none() && is_aged_seed(seed) && self.sim.has_aged_runs();
+        let is_due =
+            total.violation.is_none() && is_aged_seed(seed) && coverage::has_aged_runs(self.sim);
         if is_due && let Some(plan) = self.aged_plan(runner, seed, &mut total.tally) {
             let mut next = run(plan);
             next.tally.add(Topic::Event, AGED_RUN);
@@ -372,7 +370,7 @@ impl ProgramPolicy<'_> {
     /// Saves the failure of a seed, so that an interruption cannot lose it. Returns the line that announces it.
     fn save_unshrunk(&self, runner: &Runner, seed: u64, violation: &Violation) -> String {
         // The seed of `doctor` has other runs in a sweep.
-        let subject = if self.sim.settings.is_fault_free {
+        let subject = if self.settings.is_fault_free {
             "the run without faults".into()
         } else {
             format!("seed {seed}")

@@ -9,6 +9,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+use harness::{
+    Failure,
+    guest::CONFIGURATION,
+    policy::{
+        Regression, Retried, Simulation,
+        plans::Plan,
+        reports::{Progress, drift},
+        runs::{Adapter, Runner},
+    },
+};
 use sim_engine::{
     check::violation::Violation,
     input::{
@@ -19,13 +29,6 @@ use sim_engine::{
     run::Verdict,
     story::omissions,
     util::text,
-};
-
-use super::{progress::Progress, simulation::Simulation};
-use crate::{
-    node::{adapter::Adapter, checks::CONFIGURATION, scenario::Plan},
-    runner::Runner,
-    verdict::{drift, failure::Failure},
 };
 
 /// There are as many retries as fit in this number of lines of the event log. Most lines are system calls, so they measure the cost
@@ -52,13 +55,6 @@ pub(super) struct Retries<'a> {
     path: &'a Path,
     missed: Vec<MissedFault>,
     count: usize,
-}
-
-/// The result of retries that have not failed.
-pub(super) struct Retried {
-    pub(super) description: String,
-    /// The missed faults that the retries have made up for.
-    pub(super) struck: Vec<FaultKind>,
 }
 
 fn missed_faults(verdict: &Verdict<Adapter>) -> Vec<FaultKind> {
@@ -88,16 +84,11 @@ fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<Fau
     others.into_iter().map(moved).collect()
 }
 
-impl Simulation {
-    /// Plans the retries of the file `path`, whose replay has had this verdict.
-    pub(super) fn retries_of<'a>(
-        &'a self,
-        saved: &'a Plan,
-        verdict: &Verdict<Adapter>,
-        path: &'a Path,
-    ) -> Retries<'a> {
+impl<'a> Retries<'a> {
+    pub(super) fn new(sim: &'a Simulation, regression: &Regression<'a>) -> Self {
+        let Regression { path, plan: saved, verdict, .. } = *regression;
         let mut sites: Vec<_> = RoleSite::all(&verdict.tally).map(|(site, _)| site).collect();
-        sites.extend(&self.settings.steering.sites);
+        sites.extend(&sim.settings.steering.sites);
 
         let mut missed = Vec::new();
         for kind in missed_faults(verdict) {
@@ -115,11 +106,9 @@ impl Simulation {
         let lines = verdict.text.as_deref().unwrap_or_default().lines().count().max(1);
         let places = missed.iter().map(|fault| fault.substitutes.len()).max().unwrap_or(0);
         let count = (BUDGET_LINES / lines).max(places).clamp(MIN_RETRIES, MAX_RETRIES);
-        Retries { sim: self, saved, path, missed, count }
+        Self { sim, saved, path, missed, count }
     }
-}
 
-impl Retries<'_> {
     /// Runs them, but starts none after `time_limit`. Saves and reports the first that fails.
     pub(super) fn run(
         &self,

@@ -1,16 +1,21 @@
-//! The parts by which the summary of a test with images fits on a screen. `--verbose`, the page and the JSON leave nothing out.
+//! The parts by which the summary of a test with images, such as a compose file, fits on a screen.
 
 use std::collections::BTreeMap;
 
+use harness::{
+    guest::TaskKind,
+    policy::{
+        Screen,
+        plans::Checks,
+        reports::{
+            Gap, GapKind, first_names,
+            outcomes::{self, Attempts},
+        },
+    },
+};
 use sim_engine::{
     record::tally::Tally,
     util::text::{self, count},
-};
-
-use super::gaps::{Gap, GapKind, first_names};
-use crate::{
-    node::{checks::Checks, task::TaskKind},
-    verdict::outcomes::{self, Attempts},
 };
 
 /// The gaps get at most this many entries and lines, which leaves the rest of a terminal to the counters.
@@ -26,25 +31,21 @@ const LEADING_UNFINISHED: usize = 3;
 /// The number of checks, and that of operations, up to which each gets its own line.
 const MAX_SEPARATE_LINES: usize = 3;
 
-#[derive(Clone, Debug)]
-pub(super) struct Screen {
-    gaps: Vec<Gap>,
+#[derive(Debug)]
+pub(super) struct StackScreen {
     /// The kind and the name of each task, by its label. All other labels are those of operations.
     tasks: BTreeMap<String, (TaskKind, String)>,
 }
 
-impl Screen {
-    pub(super) fn new(gaps: Vec<Gap>, checks: &Checks) -> Self {
+impl StackScreen {
+    pub(super) fn new(checks: &Checks) -> Self {
         let tasks = checks.tasks().map(|task| (task.label(), (task.kind, task.name.clone())));
-        Self { gaps, tasks: tasks.collect() }
+        Self { tasks: tasks.collect() }
     }
+}
 
-    pub(super) fn prepend(&mut self, gap: Gap) {
-        self.gaps.insert(0, gap);
-    }
-
-    /// Describes the outcomes of the operations and the tasks.
-    pub(super) fn attempt_lines(&self, tally: &Tally) -> Vec<String> {
+impl Screen for StackScreen {
+    fn attempt_lines(&self, tally: &Tally) -> Vec<String> {
         let mut operations = Vec::new();
         let mut checks = Vec::new();
         let mut check_names = Vec::new();
@@ -85,10 +86,10 @@ impl Screen {
     }
 
     /// Returns the lines of the gaps that concern this test, and one that counts the others.
-    pub(super) fn gap_lines(&self, width: usize) -> Vec<String> {
+    fn gap_lines(&self, gaps: &[Gap], width: usize) -> Vec<String> {
         let mut chosen = Vec::new();
         let mut line_count = 0;
-        for gap in self.candidates() {
+        for gap in candidates(gaps) {
             let lines = entry_lines(&gap.text, width);
             if chosen.len() < MAX_GAPS && line_count + lines.len() <= MAX_GAP_LINES {
                 line_count += lines.len();
@@ -97,28 +98,28 @@ impl Screen {
         }
         chosen.sort_by_key(|(kind, _)| *kind);
 
-        let omitted = self.gaps.len() - chosen.len();
+        let omitted = gaps.len() - chosen.len();
         let mut lines = Vec::from_iter(chosen.into_iter().flat_map(|(_, lines)| lines));
         if omitted > 0 {
             lines.push(format!("  {omitted} more, which --verbose and the sweep's page list"));
         }
         lines
     }
+}
 
-    /// Orders the gaps that may be shown. The kinds alternate, so that many of one cannot hide the first of another.
-    fn candidates(&self) -> Vec<&Gap> {
-        let mut counts = BTreeMap::<GapKind, usize>::new();
-        let mut turns = Vec::new();
-        for gap in self.gaps.iter().filter(|gap| gap.kind != GapKind::General) {
-            let earlier = counts.entry(gap.kind).or_default();
-            let per_turn = if gap.kind == GapKind::Unfinished { LEADING_UNFINISHED } else { 1 };
-            turns.push((*earlier / per_turn, gap));
-            *earlier += 1;
-        }
-
-        turns.sort_by_key(|(turn, gap)| (*turn, gap.kind));
-        turns.into_iter().map(|(_, gap)| gap).collect()
+/// Orders the gaps that may be shown. The kinds alternate, so that many of one cannot hide the first of another.
+fn candidates(gaps: &[Gap]) -> Vec<&Gap> {
+    let mut counts = BTreeMap::<GapKind, usize>::new();
+    let mut turns = Vec::new();
+    for gap in gaps.iter().filter(|gap| gap.kind != GapKind::General) {
+        let earlier = counts.entry(gap.kind).or_default();
+        let per_turn = if gap.kind == GapKind::Unfinished { LEADING_UNFINISHED } else { 1 };
+        turns.push((*earlier / per_turn, gap));
+        *earlier += 1;
     }
+
+    turns.sort_by_key(|(turn, gap)| (*turn, gap.kind));
+    turns.into_iter().map(|(_, gap)| gap).collect()
 }
 
 fn entry_lines(entry: &str, width: usize) -> Vec<String> {
@@ -138,7 +139,7 @@ mod tests {
     use super::*;
 
     fn gap_lines(gaps: &[Vec<Gap>]) -> Vec<String> {
-        Screen { gaps: gaps.concat(), tasks: BTreeMap::new() }.gap_lines(80)
+        StackScreen { tasks: BTreeMap::new() }.gap_lines(&gaps.concat(), 80)
     }
 
     #[test]

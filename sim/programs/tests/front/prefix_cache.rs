@@ -172,8 +172,9 @@ impl Guest for Inexact {
 
 fn sweep_with(flaw: Flaw) -> Result<Summary, Box<Failure>> {
     let directory = Directory::new();
-    let role =
-        Role::<Hosted<Inexact>>::new("node", 1..=1).program(ProgramTraits::default()).config(flaw);
+    let role = Role::<Hosted<Inexact>>::new("node", 1..=1)
+        .program(ProgramTraits::default(), &programs::SEARCH)
+        .config(flaw);
     let sim = programs::cluster().role(role).warm_up(Duration::from_secs(1)).seeds(500);
     sim.directory(directory.path("failures")).run()
 }

@@ -15,7 +15,7 @@ const SEGMENT_GAP_US: u64 = 5_000;
 /// The kind of an item, which determines its shape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Kind {
+pub enum Kind {
     /// A client operation. Its lanes are the client and the node, or only the node if that is itself the client.
     Operation,
     /// One delivery or loss of a message. Its lanes are the sender and the receiver.
@@ -39,7 +39,7 @@ pub(super) enum Kind {
 /// How an item ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum State {
+pub enum State {
     Ok,
     /// An operation that definitely failed.
     Failed,
@@ -54,7 +54,7 @@ pub(super) enum State {
 /// How much an item matters to the violation, most first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Relevance {
+pub enum Relevance {
     /// An operation that shows the violation, or a message whose fate survived shrinking.
     Marked,
     Normal,
@@ -64,7 +64,7 @@ pub(super) enum Relevance {
 
 /// The origin of an item in a run of programs, which refines its kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
+pub enum Source {
     Other,
     Operation {
         index: usize,
@@ -104,7 +104,7 @@ pub(super) enum Source {
 
 /// The start or the end of an item.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Point {
+pub struct Point {
     /// The index of the event, which orders points that have the same time.
     pub order: usize,
     /// The time, in microseconds since the run began.
@@ -115,7 +115,7 @@ pub(super) struct Point {
 
 /// A bar, band, arrow or note.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Item {
+pub struct Item {
     pub kind: Kind,
     /// The ids of the lanes involved, such as `n1` or `c0`. The page shows the name of a node that has one.
     pub lanes: Vec<String>,
@@ -141,7 +141,7 @@ pub(super) struct Item {
 
 impl Item {
     /// Creates a finding on the lanes of a message, at its arrival.
-    pub(super) fn finding(label: &str, message: &Self, text: String) -> Self {
+    pub fn finding(label: &str, message: &Self, text: String) -> Self {
         Self {
             kind: Kind::Note,
             lanes: message.lanes.clone(),
@@ -158,54 +158,54 @@ impl Item {
     }
 
     /// Returns the lane on which it acts: the node of an operation, or the sender of a message.
-    pub(super) fn actor(&self) -> Option<&str> {
+    pub fn actor(&self) -> Option<&str> {
         let lane =
             if self.kind == Kind::Operation { self.lanes.last() } else { self.lanes.first() };
         lane.map(String::as_str)
     }
 
     /// Returns the TCP connection of a message with data.
-    pub(super) fn connection(&self) -> Option<u64> {
+    pub fn connection(&self) -> Option<u64> {
         if let Source::Data { connection, .. } = self.source { connection } else { None }
     }
 
     /// Returns the TCP connection of any message.
-    pub(super) fn stream(&self) -> Option<u64> {
+    pub fn stream(&self) -> Option<u64> {
         match self.source {
             Source::Control { connection } => Some(connection),
             _ => self.connection(),
         }
     }
 
-    pub(super) fn is_control(&self) -> bool {
+    pub fn is_control(&self) -> bool {
         matches!(self.source, Source::Control { .. })
     }
 
     /// Returns whether it has data from the end that has opened its connection.
-    pub(super) fn is_request(&self) -> bool {
+    pub fn is_request(&self) -> bool {
         matches!(self.source, Source::Data { is_reply: false, connection: Some(_), .. })
     }
 
     /// Returns whether it has data from the other end of a request's connection.
-    pub(super) fn replies_to(&self, request: &Self) -> bool {
+    pub fn replies_to(&self, request: &Self) -> bool {
         self.connection() == request.connection() && !self.is_request()
     }
 
-    pub(super) fn is_marked_operation(&self) -> bool {
+    pub fn is_marked_operation(&self) -> bool {
         self.kind == Kind::Operation && self.relevance == Relevance::Marked
     }
 
-    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+    pub fn words(&self) -> impl Iterator<Item = &str> {
         self.label.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty())
     }
 
-    pub(super) fn has_word(&self, word: &str) -> bool {
+    pub fn has_word(&self, word: &str) -> bool {
         self.words().any(|own| own == word)
     }
 
     /// Splits the label of a file operation into its process, such as `postgres[1007]`, and the rest. A node's only process has no
     /// name.
-    pub(super) fn process_and_action(&self) -> (Option<&str>, &str) {
+    pub fn process_and_action(&self) -> (Option<&str>, &str) {
         match self.label.split_once(' ') {
             Some((process, action)) if process.ends_with(']') => (Some(process), action),
             _ => (None, &self.label),
@@ -213,34 +213,34 @@ impl Item {
     }
 
     /// Returns the lane that has opened the connection of a message with data.
-    pub(super) fn opener(&self) -> Option<&str> {
+    pub fn opener(&self) -> Option<&str> {
         let Source::Data { is_reply, connection: Some(_), .. } = self.source else { return None };
         Some(&self.lanes[usize::from(is_reply)])
     }
 
     /// Returns its two lanes, in an order that does not depend on the direction of a message.
-    pub(super) fn pair(&self) -> Option<(&str, &str)> {
+    pub fn pair(&self) -> Option<(&str, &str)> {
         let [one, other] = &self.lanes[..] else { return None };
         Some((one.min(other), one.max(other)))
     }
 
     /// Returns whether it is an indented line of a log.
-    pub(super) fn is_stack_frame(&self) -> bool {
+    pub fn is_stack_frame(&self) -> bool {
         self.source == Source::Log && self.label.starts_with(' ')
     }
 
     /// Returns whether it is a message with text.
-    pub(super) fn is_readable(&self) -> bool {
+    pub fn is_readable(&self) -> bool {
         matches!(self.source, Source::Data { .. }) && self.label.contains('"')
     }
 
     /// Returns whether it shows that the cluster's start is over.
-    pub(super) fn ends_start_up(&self) -> bool {
+    pub fn ends_start_up(&self) -> bool {
         matches!(self.kind, Kind::Operation | Kind::Fault) || self.source == Source::Command
     }
 
     /// Returns its end, or its start if it has none.
-    pub(super) fn last_point(&self) -> &Point {
+    pub fn last_point(&self) -> &Point {
         self.end.as_ref().unwrap_or(&self.start)
     }
 
@@ -262,13 +262,13 @@ impl Item {
 }
 
 /// Returns the indices of the items that start during an operation.
-pub(super) fn during(items: &[Item], operation: usize) -> Range<usize> {
+pub fn during(items: &[Item], operation: usize) -> Range<usize> {
     let end = items[operation].end.as_ref().map_or(usize::MAX, |end| end.order);
     operation..items.partition_point(|item| item.start.order <= end)
 }
 
 /// Returns whether an item is a further segment of the message that directly precedes it.
-pub(super) fn is_further_segment(items: &[Item], index: usize) -> bool {
+pub fn is_further_segment(items: &[Item], index: usize) -> bool {
     let [.., previous, item] = &items[..=index] else { return false };
     item.connection().is_some_and(|connection| previous.connection() == Some(connection))
         && item.lanes == previous.lanes

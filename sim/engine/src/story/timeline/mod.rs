@@ -4,24 +4,17 @@
 //! a canvas. The system's text reaches the page only through that JSON, so it is never parsed as markup.
 
 mod builder;
-mod causes;
 mod cycle;
-mod entries;
-mod evidence;
 pub mod history;
-mod interruptions;
-mod item;
+pub mod item;
 mod logs;
-mod overlaps;
-mod program_story;
-mod silences;
+pub mod selector;
 
 use serde_json::{Value, json};
 
-pub(super) use self::program_story::Row;
 use self::{
     item::{Item, Kind, Relevance, Source},
-    program_story::{Layout, Story},
+    selector::{Layout, Selector, Story},
 };
 use super::{
     narrator::{HasNarrator, Narrator as _},
@@ -29,9 +22,7 @@ use super::{
     story, summary,
 };
 use crate::{
-    input::scenario::{Setup as _, StoryStyle},
-    interface::system::ScenarioOf,
-    run::Verdict,
+    input::scenario::Setup as _, interface::system::ScenarioOf, run::Verdict,
     util::names::with_node_names,
 };
 
@@ -57,11 +48,11 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
     let mut narrator = S::Narrator::for_cluster(&scenario.cluster, verdict);
     let names = scenario.cluster.node_names();
 
-    let (mut items, logs) = match scenario.cluster.story_style() {
-        StoryStyle::Events => (builder::items(verdict, &mut narrator, scenario), None),
-        StoryStyle::Causes => {
+    let (mut items, logs) = match S::selector(scenario) {
+        None => (builder::items(verdict, &mut narrator, scenario), None),
+        Some(selector) => {
             let items = builder::program_items(verdict, scenario);
-            (dimmed(items), Some(logs::logs(&verdict.told)))
+            (dimmed(items, selector), Some(logs::logs(&verdict.told)))
         }
     };
     let omitted = item::truncate(&mut items, MAX_ITEMS);
@@ -91,8 +82,8 @@ pub fn html<S: HasNarrator>(scenario: &ScenarioOf<S>, verdict: &Verdict<S>) -> S
 }
 
 /// Marks the messages and notes that are not likely causes.
-fn dimmed(mut items: Vec<Item>) -> Vec<Item> {
-    for (weight, item) in causes::weigh(&items).into_iter().zip(&mut items) {
+fn dimmed(mut items: Vec<Item>, selector: &dyn Selector) -> Vec<Item> {
+    for (weight, item) in selector.weigh(&items).into_iter().zip(&mut items) {
         // A note without a label gives its node a lane.
         if weight == 0 && matches!(item.kind, Kind::Message | Kind::Note) && !item.label.is_empty()
         {
@@ -104,6 +95,7 @@ fn dimmed(mut items: Vec<Item>) -> Vec<Item> {
 
 /// Formats the story of a run of programs.
 pub(super) fn program_story<S: HasNarrator>(
+    selector: &dyn Selector,
     origin: &str,
     scenario: &ScenarioOf<S>,
     verdict: &Verdict<S>,
@@ -111,7 +103,7 @@ pub(super) fn program_story<S: HasNarrator>(
 ) -> Story {
     let names = scenario.cluster.node_names();
     let mut items = builder::program_items(verdict, scenario);
-    let weights = causes::weigh(&items);
+    let weights = selector.weigh(&items);
     for item in &mut items {
         item.name_nodes(&names);
     }
@@ -121,7 +113,7 @@ pub(super) fn program_story<S: HasNarrator>(
         format!("{origin}: {}", with_node_names(&summary(scenario, verdict, faults), &names));
     let layout =
         Layout { width, is_full: scenario.cluster.has_full_story(), pass: pass_lines(verdict) };
-    layout.story(&header, &items, &weights, verdict.violation.as_ref())
+    selector.story(&layout, &header, &items, &weights, verdict.violation.as_ref())
 }
 
 /// A place in a story.

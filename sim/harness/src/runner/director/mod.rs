@@ -47,7 +47,7 @@ pub(crate) const ADMIN_STEP: &str = "administrative step ";
 /// The event of a run in which the condition of `load_after` has held.
 pub(crate) const READY: &str = "the cluster is ready";
 /// The counter in which a rehearsal reports the time at which all nodes are ready.
-pub(crate) const START_UP_US: &str = "start-up, in microseconds";
+pub const START_UP_US: &str = "start-up, in microseconds";
 
 /// The maximum number of commands in a run, under the default `max_steps`. Each takes only a microsecond of simulated time.
 const MAX_COMMANDS: u64 = 20_000;

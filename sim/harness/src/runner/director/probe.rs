@@ -23,10 +23,10 @@ use super::{Director, NodeRun, tasks::Assignment};
 use crate::node::{checks::micros, scenario::Call, task::TaskKind};
 
 /// The counter in which the run reports its longest recovery.
-pub(crate) const RECOVERY_US: &str = "recovery, in microseconds";
+pub const RECOVERY_US: &str = "recovery, in microseconds";
 
 /// The counter in which it reports the mean latency of a request without faults.
-pub(crate) const LATENCY_US: &str = "latency, in microseconds";
+pub const LATENCY_US: &str = "latency, in microseconds";
 
 /// The time after which a cluster counts as unable to do without a node.
 const MAX_RECOVERY: Duration = Duration::from_secs(15);

@@ -1,35 +1,28 @@
 //! The steps of a search that a policy decides, and the parts that all policies share.
 
-use std::path::Path;
+use std::{fmt::Debug, panic::RefUnwindSafe, path::Path, sync::Arc, time::Duration};
 
 use sim_engine::{
     explore::{
         shard::run::ShardRun,
         shrink::ShrinkResult,
-        sweep::{Sweep, SweepState},
+        sweep::{Sweep, SweepResult, SweepState},
     },
-    record::tally::{Tally, Topic},
+    input::fault::FaultKind,
+    record::tally::Tally,
     run::Verdict,
 };
 
 use crate::{
     node::{adapter::Adapter, scenario::Plan},
     runner::Runner,
-    sim::{arguments::ReplayArgs, progress::Progress, simulation::Simulation},
-    verdict::{
-        auditor::{FILES, TIMERS},
-        failure::Failure,
-    },
+    sim::{arguments::ReplayArgs, gaps::Gap, progress::Progress},
+    verdict::failure::Failure,
 };
 
-/// The default number of aimed runs for nodes that set timers or use files. These give faults more to hit.
-const MORE_AIMED_RUNS: u32 = 6;
-
-/// The way in which a simulation generates, confirms, shrinks and reports its runs.
-pub(in crate::sim) trait Policy {
-    /// Returns the simulation with the settings that it must measure before a sweep.
-    fn rehearsed(&self) -> Result<Simulation, Box<Failure>>;
-
+/// The way in which a simulation generates, confirms, shrinks and reports its runs. The defaults suit state machines and
+/// services.
+pub trait Policy {
     /// Generates a run of a seed, without its earlier runs. Round 0 is its first, and later rounds are aimed.
     fn plan(&self, seed: u64, round: u32) -> Plan;
 
@@ -62,23 +55,69 @@ pub(in crate::sim) trait Policy {
 
     /// Checks that the nodes have all that a replay is asked to export.
     fn validate_replay(&self, args: &ReplayArgs) -> Result<(), Box<Failure>>;
+
+    /// Checks that the cluster starts without faults, if a search would rehearse that.
+    fn check_start(&self, _: &Runner) -> Result<(), Box<Failure>> {
+        Ok(())
+    }
+
+    /// Tries variants of a regression that has passed, if its replay proves too little. Fails if one of them does.
+    fn retry(
+        &self,
+        _: &Runner,
+        _: &Regression<'_>,
+        _: &Progress,
+    ) -> Result<Option<Retried>, Box<Failure>> {
+        Ok(None)
+    }
+
+    /// Fails if a sweep without a failure has missed something that only this policy requires.
+    fn check_coverage(&self, _: &SweepResult) -> Result<(), Box<Failure>> {
+        Ok(())
+    }
+
+    /// Returns the runs of this policy that a sweep with these counters lacks.
+    fn gaps(&self, _: &Tally) -> Vec<Gap> {
+        Vec::new()
+    }
+
+    /// Returns the means to abridge a summary, if it would be too long.
+    fn screen(&self) -> Option<Arc<dyn Screen>> {
+        None
+    }
 }
 
-impl Simulation {
-    /// Returns the number of runs that each seed has, unless one fails.
-    pub(in crate::sim) fn min_runs_per_seed(&self) -> u64 {
-        1 + u64::from(self.aimed_run_count(&Tally::default()))
-    }
+/// A saved failure whose replay has passed.
+pub struct Regression<'a> {
+    /// Its file.
+    pub path: &'a Path,
+    /// The content of that file.
+    pub plan: &'a Plan,
+    /// The result of the replay.
+    pub verdict: &'a Verdict<Adapter>,
+    /// The real time after which no retry may start.
+    pub time_limit: Option<Duration>,
+}
 
-    /// Returns the number of a seed's aimed runs. The default grows as soon as one has shown timers or files.
-    pub(super) fn aimed_run_count(&self, tally: &Tally) -> u32 {
-        let needs_more = [TIMERS, FILES].iter().any(|event| tally.count(Topic::Event, event) > 0);
-        self.aimed_runs.unwrap_or(if needs_more { MORE_AIMED_RUNS } else { 1 })
-    }
+/// The result of retries that have not failed.
+pub struct Retried {
+    /// What they have shown, for the list of what is not checked.
+    pub description: String,
+    /// The missed faults that the retries have made up for.
+    pub struck: Vec<FaultKind>,
+}
+
+/// Abridges the summary that the command line prints. `--verbose`, the page and the JSON leave nothing out.
+pub trait Screen: Debug + Send + Sync + RefUnwindSafe {
+    /// Describes the outcomes of the operations and the tasks.
+    fn attempt_lines(&self, tally: &Tally) -> Vec<String>;
+
+    /// Returns the lines for the most important gaps, wrapped to `width`.
+    fn gap_lines(&self, gaps: &[Gap], width: usize) -> Vec<String>;
 }
 
 /// Returns the verdict of a run, with the counters and the log of the `earlier` runs of its seed added.
-pub(super) fn combine(earlier: Verdict<Adapter>, mut next: Verdict<Adapter>) -> Verdict<Adapter> {
+pub fn combine(earlier: Verdict<Adapter>, mut next: Verdict<Adapter>) -> Verdict<Adapter> {
     next.tally.merge(&earlier.tally);
     next.hash ^= earlier.hash.rotate_left(1);
     next.events += earlier.events;

@@ -44,10 +44,6 @@ pub(super) struct RustPolicy<'a> {
 }
 
 impl Policy for RustPolicy<'_> {
-    fn rehearsed(&self) -> Result<Simulation, Box<Failure>> {
-        Ok(self.sim.clone())
-    }
-
     fn plan(&self, seed: u64, round: u32) -> Plan {
         self.sim.settings.plan(seed, round, &self.sim.checks)
     }

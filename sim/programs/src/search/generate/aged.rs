@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use harness::policy::plans::{Checks, Plan, SYNC_US, aimed_seed};
 use sim_engine::{
     input::{fault_table::FaultName, plan::CodeSite},
     platform::role_site::{RECORDED_US, RoleSite},
@@ -21,12 +22,9 @@ use super::{
     family::{FAMILY_SEEDS, has_only_programs},
     life::{LIFE_SEED, Life},
     load::FAST_LATENCY_US,
+    settings::ProgramSettings,
     shape::{MIN_ROUND_US, Opening, Shape},
     style::{Load, Stalled, Style},
-};
-use crate::{
-    generate::settings::{SYNC_US, Settings, aimed_seed},
-    node::{checks::Checks, scenario::Plan},
 };
 
 /// The prefix of a check of the long probe. The property that has held only with time for a backlog follows. The bulk would make
@@ -100,7 +98,7 @@ pub(crate) fn is_aged_seed(seed: u64) -> bool {
         && seed.is_multiple_of(AGED_SEED_INTERVAL)
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Returns whether any seed has an aged run. A test that bounds its times or its requests may rely on that.
     pub(crate) fn has_aged_runs(&self, checks: &Checks) -> bool {
         let steering = &self.steering;

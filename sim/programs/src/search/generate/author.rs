@@ -11,6 +11,7 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
+use harness::{guest::TaskKind, policy::plans::Layout};
 use sim_engine::{
     explore::swarm::pick,
     input::{
@@ -26,14 +27,11 @@ use super::{
     draws::log_uniform,
     episodes::{Episode, Trigger},
     nemesis::{RESTART_US, applies, draw_bystanders},
+    settings::ProgramSettings,
     shape::{LENGTHS_US, MIN_ROUND_US, Opening, Shape, is_long},
     sites::{Target, Targets},
     style::{SIZES, Style},
     wakes::WakeRound,
-};
-use crate::{
-    generate::settings::Settings,
-    node::{layout::Layout, task::TaskKind},
 };
 
 /// The episodes of a run of size one, and of one whose requests the test has fixed.
@@ -97,7 +95,7 @@ impl From<Shape> for Outline {
 
 /// The source of the episodes of one run.
 pub(super) struct Author<'a> {
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a ProgramSettings,
     pub(super) layout: &'a Layout<'a>,
     pub(super) style: &'a Style,
     pub(super) round_us: u64,

@@ -1,5 +1,6 @@
 //! The faults that take no node out of service. Consecutive seeds take turns among them, so that a short sweep has each.
 
+use harness::policy::plans::aimed_seed;
 use sim_engine::{
     explore::swarm::pick,
     input::{fault::FaultKind, fault_table::FaultName},
@@ -12,7 +13,6 @@ use super::{
     nemesis::Nemesis,
     style::{Load, Stalled},
 };
-use crate::generate::settings::aimed_seed;
 
 const MAX_CLOCK_JUMP_US: u64 = 100_000_000;
 

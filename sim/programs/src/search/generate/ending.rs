@@ -1,9 +1,8 @@
 //! The end of a run with test commands: its final command, and whether it waits for the others.
 
-use crate::node::{
-    membership::AdminStep,
-    scenario::Plan,
-    task::{TaskKind, TestStage},
+use harness::{
+    guest::{TaskKind, TestStage},
+    policy::plans::{AdminStep, Plan},
 };
 
 /// One in this many runs waits for its test commands in any case. Otherwise a slow one would never have a result, and if all

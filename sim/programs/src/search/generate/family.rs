@@ -1,11 +1,9 @@
 //! The families of seeds, whose runs share a boot, and so a prefix cache.
 
+use harness::policy::plans::{Checks, Plan};
 use sim_engine::input::fault_table::FaultName;
 
-use crate::{
-    generate::settings::Settings,
-    node::{checks::Checks, scenario::Plan},
-};
+use super::settings::ProgramSettings;
 
 /// The number of consecutive seeds whose runs share a boot.
 pub(super) const FAMILY_SEEDS: u64 = 16;
@@ -15,7 +13,7 @@ pub(super) fn has_only_programs(checks: &Checks) -> bool {
     checks.roles.iter().all(|role| role.program.is_some())
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Lets a run of a seed boot as its family does, if it can.
     pub(super) fn share_boot(&self, plan: &mut Plan, seed: u64) {
         if has_only_programs(&plan.cluster.checks) && !self.is_fault_free {

@@ -4,15 +4,10 @@
 
 use std::ops::Range;
 
+use harness::policy::plans::{Call, Cluster, RoleOptions};
 use sim_engine::{input::scenario::Operation, util::random::Random};
 
-use crate::{
-    generate::settings::Settings,
-    node::{
-        role::RoleOptions,
-        scenario::{Call, Cluster},
-    },
-};
+use super::settings::ProgramSettings;
 
 /// The seed of its requests and of its boot. No family has it, because it is no multiple of their size.
 pub(super) const LIFE_SEED: u64 = u64::MAX;
@@ -58,7 +53,7 @@ pub(super) struct Life {
     pub(super) last_unique: u64,
 }
 
-impl Settings {
+impl ProgramSettings {
     pub(super) fn life(&self, cluster: &Cluster) -> Life {
         let costs = &self.steering.costs;
         let budget = MIN_BUDGET.max(costs.boot);

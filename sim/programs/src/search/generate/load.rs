@@ -1,15 +1,9 @@
 //! A load that lasts to the end of a run, and that keeps the evidence of a lost write.
 
+use harness::policy::plans::{Call, Plan, RoleOptions};
 use sim_engine::{explore::swarm::pick, input::fault_table::FaultName, util::random::Random};
 
-use super::{shape::Shape, style::Load};
-use crate::{
-    generate::settings::Settings,
-    node::{
-        role::RoleOptions,
-        scenario::{Call, Plan},
-    },
-};
+use super::{settings::ProgramSettings, shape::Shape, style::Load};
 
 /// The numbers of requests after which keys rotate. With the lowest, most keys are written once.
 const KEY_PERIODS: [u32; 4] = [2, 4, 8, u32::MAX];
@@ -36,7 +30,7 @@ struct Slot {
     key_generation: u32,
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Gives the operations their times, their clients and their keys.
     pub(super) fn pace_load(
         &self,

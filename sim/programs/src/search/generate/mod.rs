@@ -19,6 +19,7 @@ mod nemesis;
 mod power_limit;
 mod rehearsal;
 mod rounds;
+mod settings;
 mod shape;
 mod single_faults;
 mod sites;
@@ -26,6 +27,12 @@ mod style;
 mod tasks;
 mod wakes;
 
+use harness::{
+    guest::TaskKind,
+    policy::plans::{
+        Checks, Cluster, MAX_FINAL_BURST, Plan, RoleOptions, SYNC_US, add_conditions, aimed_seed,
+    },
+};
 use sim_engine::{
     explore::swarm::{self, pick},
     input::{
@@ -39,6 +46,7 @@ use sim_engine::{
 
 pub(crate) use self::{
     aged::{BACKLOG, FIRST_AGED_SEED, is_aged_seed},
+    settings::ProgramSettings,
     single_faults::SingleFault,
 };
 use self::{
@@ -48,16 +56,6 @@ use self::{
     nemesis::Nemesis,
     shape::Shape,
     style::{Load, Style},
-};
-use super::{
-    faults::add_conditions,
-    settings::{SYNC_US, Settings, aimed_seed},
-};
-use crate::node::{
-    checks::Checks,
-    role::RoleOptions,
-    scenario::{Cluster, MAX_FINAL_BURST, Plan},
-    task::TaskKind,
 };
 
 /// The share of the runs whose links lose and reorder packets.
@@ -82,7 +80,7 @@ fn is_coarse(seed: u64) -> bool {
     Random::new(seed, "timers").random_bool(COARSE_SHARE)
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Generates one run of a seed of programs. `earlier` has the counters of the seed's earlier runs.
     pub(crate) fn program_plan(
         &self,
@@ -181,6 +179,13 @@ impl Settings {
         let turn = seed.wrapping_add(seed / FAMILY_SEEDS + u64::from(round));
         ending::plan_ending(&mut plan, turn);
         plan
+    }
+
+    /// Adds the settings that all runs share, and the tasks.
+    fn with_platform(&self, mut plan: Plan) -> Plan {
+        self.add_platform(&mut plan);
+        self.add_tasks(&mut plan);
+        self.finish(plan)
     }
 
     /// Returns these settings with the choices of one run.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use harness::policy::plans::{AdminStep, Layout, Outage};
 use sim_engine::{
     explore::swarm::pick,
     input::{
@@ -12,17 +13,13 @@ use sim_engine::{
     util::random::Random,
 };
 
-use super::{draws::shuffle, shape::Shape, style::Style};
-use crate::{
-    generate::{settings::Settings, steering::Outage},
-    node::{layout::Layout, membership::AdminStep},
-};
+use super::{draws::shuffle, settings::ProgramSettings, shape::Shape, style::Style};
 
 /// The downtime of a restart, in microseconds.
 pub(super) const RESTART_US: Range<u64> = 1_000..50_000;
 
 pub(super) struct Nemesis<'a> {
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a ProgramSettings,
     pub(super) layout: &'a Layout<'a>,
     pub(super) style: &'a Style,
     pub(super) shape: &'a Shape,
@@ -41,7 +38,7 @@ pub(super) struct Nemesis<'a> {
 pub(super) fn applies(
     fault: FaultName,
     node: NodeId,
-    settings: &Settings,
+    settings: &ProgramSettings,
     layout: &Layout<'_>,
 ) -> bool {
     let is_possible = match fault {
@@ -62,7 +59,7 @@ pub(super) fn applies(
 /// Draws two nodes that may lose their connections while they wait for a third. They are of other roles, if there are enough.
 pub(super) fn draw_bystanders(
     delayed: NodeId,
-    settings: &Settings,
+    settings: &ProgramSettings,
     layout: &Layout<'_>,
     random: &mut Random,
 ) -> Option<(NodeId, NodeId)> {
@@ -79,7 +76,7 @@ pub(super) fn draw_bystanders(
 
 impl<'a> Nemesis<'a> {
     pub(super) fn new(
-        settings: &'a Settings,
+        settings: &'a ProgramSettings,
         layout: &'a Layout<'a>,
         style: &'a Style,
         shape: &'a Shape,

@@ -1,5 +1,6 @@
 //! The limit on the nodes that may lose power in one run. The others are only killed.
 
+use harness::policy::plans::Plan;
 use sim_engine::{
     input::{
         fault::FaultKind,
@@ -9,8 +10,6 @@ use sim_engine::{
     platform::topology::NodeId,
     util::random::Random,
 };
-
-use crate::node::scenario::Plan;
 
 /// Draws the nodes that may lose power, and spares all others.
 pub(super) fn enforce(plan: &mut Plan, max_nodes: u32) {

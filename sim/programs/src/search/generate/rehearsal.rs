@@ -1,16 +1,16 @@
 //! The runs that precede a sweep, and measure the programs.
 
+use harness::policy::plans::{Checks, Plan, SYNC_US};
 use sim_engine::record::tally::Tally;
 
-use crate::{
-    generate::settings::{SYNC_US, Settings},
-    node::{checks::Checks, scenario::Plan},
-};
+use super::settings::ProgramSettings;
 
-impl Settings {
+impl ProgramSettings {
     /// Generates the run without load or faults that shows whether programs start, and how long that takes.
     pub(crate) fn rehearsal(&self, checks: &Checks) -> Plan {
-        let mut plan = Self { warm_up_ms: 0, ..self.clone() }.empty_plan(checks);
+        let mut settings = self.clone();
+        settings.warm_up_ms = 0;
+        let mut plan = settings.empty_plan(checks);
         plan.cluster.is_rehearsal = true;
 
         // A start in several steps depends on the latencies, and the warm-up must suffice for every seed.
@@ -30,7 +30,8 @@ impl Settings {
 
     /// Generates a run without requests, actions or faults.
     pub(super) fn empty_plan(&self, checks: &Checks) -> Plan {
-        let settings = Self { is_fault_free: true, ..self.clone() };
+        let mut settings = self.clone();
+        settings.is_fault_free = true;
         let mut plan = settings.program_plan(0, 0, &Tally::default(), checks);
         plan.operations.clear();
         plan.changes.clear();

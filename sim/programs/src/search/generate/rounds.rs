@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 
+use harness::policy::plans::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure};
 use sim_engine::{
     explore::swarm::pick,
     input::{fault::FaultKind, fault_table::FaultName, plan::PlannedFault},
@@ -11,7 +12,6 @@ use sim_engine::{
 };
 
 use super::nemesis::{Nemesis, RESTART_US, draw_bystanders};
-use crate::generate::steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure};
 
 const LASTING: [Outage; 5] = [PowerFailure, Kill, Partition, Partition, Pause];
 

@@ -6,9 +6,9 @@ use sim_engine::{explore::swarm::pick, input::fault_table::FaultName, util::rand
 
 use super::{
     draws::log_uniform,
+    settings::ProgramSettings,
     style::{Load, Style},
 };
-use crate::generate::settings::Settings;
 
 /// The least length of a round, in microseconds. Even a server that restarts at once has timers of about this length.
 pub(super) const MIN_ROUND_US: u64 = 500_000;
@@ -54,7 +54,7 @@ pub(super) struct Shape {
     pub(super) openings: Vec<Opening>,
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Returns the cost of a run of size one. It must be worth its boot.
     pub(super) fn budget(&self) -> u64 {
         MIN_BUDGET.max(self.steering.costs.boot)
@@ -126,7 +126,7 @@ impl Settings {
 
 impl Shape {
     /// Draws the shape of a run whose faults begin at planned times.
-    pub(super) fn draw(settings: &Settings, style: &Style, random: &mut Random) -> Self {
+    pub(super) fn draw(settings: &ProgramSettings, style: &Style, random: &mut Random) -> Self {
         let costs = &settings.steering.costs;
         let budget = style.size * settings.budget();
         let mut round_us = settings.draw_round_us(style, random);
@@ -171,7 +171,11 @@ impl Shape {
     }
 
     /// Divides the duration that the test has set into rounds of about this length.
-    pub(super) fn of_fixed_duration(settings: &Settings, round_us: u64, requests: u32) -> Self {
+    pub(super) fn of_fixed_duration(
+        settings: &ProgramSettings,
+        round_us: u64,
+        requests: u32,
+    ) -> Self {
         let load_us = settings.load_ms * 1_000;
         let count = (load_us / round_us).clamp(2, MAX_FIXED_ROUNDS) - 1;
         let round_us = load_us / (count + 1);

@@ -9,6 +9,9 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use harness::policy::plans::{
+    Checks, Layout, Outage, Plan, Purpose, RoleOptions, SYNC_US, aimed_seed,
+};
 use sim_engine::{
     input::{
         network::{Link, Network},
@@ -23,20 +26,9 @@ use super::{
     load::{self, FAST_LATENCY_US},
     nemesis::{Nemesis, applies},
     power_limit,
+    settings::ProgramSettings,
     shape::{Opening, Shape},
     style::{Load, Style},
-};
-use crate::{
-    generate::{
-        settings::{SYNC_US, Settings, aimed_seed},
-        steering::Outage,
-    },
-    node::{
-        checks::Checks,
-        layout::Layout,
-        role::{Purpose, RoleOptions},
-        scenario::Plan,
-    },
 };
 
 /// The ways to restart a service, of which it gets the first that the test allows. After a kill its clients get errors at once,
@@ -72,7 +64,7 @@ pub(crate) struct SingleFault {
     outage: Outage,
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Returns the faults of a test's first runs, in their order. Only a stack has any.
     pub(crate) fn single_faults(&self, checks: &Checks) -> Vec<SingleFault> {
         let is_stack = checks.roles.len() > 1 && !checks.images().is_empty();

@@ -11,6 +11,7 @@ use std::{
     mem::discriminant,
 };
 
+use harness::policy::plans::Layout;
 use sim_engine::{
     explore::swarm::pick,
     input::{
@@ -26,8 +27,8 @@ use sim_engine::{
 use super::{
     draws::{deal, spread},
     nemesis::applies,
+    settings::ProgramSettings,
 };
-use crate::{generate::settings::Settings, node::layout::Layout};
 
 /// Returns the effects that suit a kind of site, with their weights. Only a crash can come between two file operations.
 fn effects(site: CodeSite) -> &'static [(SiteEffect, usize)] {
@@ -92,7 +93,7 @@ impl Targets {
     /// Groups some sites with the effects that the test allows there.
     pub(super) fn new(
         sites: &BTreeSet<RoleSite>,
-        settings: &Settings,
+        settings: &ProgramSettings,
         layout: &Layout<'_>,
     ) -> Self {
         let sites = with_instructions(with_simplest_occasions(sites), layout);

@@ -1,13 +1,8 @@
 //! The choices that hold for an entire run. Each is dealt from a deck of its own, so a short sweep has all, in any combination.
 
-use super::draws::deal;
-use crate::{
-    generate::settings::Settings,
-    node::{
-        layout::Layout,
-        role::{Purpose, RoleOptions},
-    },
-};
+use harness::policy::plans::{Layout, Purpose, RoleOptions};
+
+use super::{draws::deal, settings::ProgramSettings};
 
 /// The sizes of the runs of consecutive seeds, as multiples of the budget. A cheap run comes first.
 pub(super) const SIZES: [u64; 4] = [1, 2, 1, 4];
@@ -58,7 +53,12 @@ pub(super) struct Style {
 }
 
 impl Style {
-    pub(super) fn deal(settings: &Settings, seed: u64, round: u32, layout: &Layout<'_>) -> Self {
+    pub(super) fn deal(
+        settings: &ProgramSettings,
+        seed: u64,
+        round: u32,
+        layout: &Layout<'_>,
+    ) -> Self {
         let is_aimed = round > 0;
         let is_calm = settings.is_fault_free || !layout.hosts_for(Purpose::Script).is_empty();
         let is_replicated = layout.tested_roles().iter().any(|nodes| nodes.len() > 1);

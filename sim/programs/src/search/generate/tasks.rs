@@ -2,21 +2,19 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use harness::{
+    guest::{Task, TaskKind, TestStage},
+    policy::plans::{AdminStep, Plan, micros},
+};
 use sim_engine::{
     explore::swarm::pick,
     input::scenario::{MAX_CHANGES, ScheduledAdminOperation},
     util::random::Random,
 };
 
-use super::draws::{log_uniform, shuffle};
-use crate::{
-    generate::settings::Settings,
-    node::{
-        checks::micros,
-        membership::AdminStep,
-        scenario::Plan,
-        task::{Task, TaskKind, TestStage},
-    },
+use super::{
+    draws::{log_uniform, shuffle},
+    settings::ProgramSettings,
 };
 
 /// The maximum number of starts of an action that sets no interval.
@@ -43,9 +41,9 @@ impl Candidate<'_> {
     }
 }
 
-impl Settings {
+impl ProgramSettings {
     /// Adds the tasks that start at planned times.
-    pub(in crate::generate) fn add_tasks(&self, plan: &mut Plan) {
+    pub(super) fn add_tasks(&self, plan: &mut Plan) {
         let layout = plan.cluster.layout();
         let mut candidates = Vec::new();
         for (index, role) in layout.roles.iter().enumerate() {

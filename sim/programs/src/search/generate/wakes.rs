@@ -5,6 +5,10 @@
 
 use std::ops::Range;
 
+use harness::policy::plans::{
+    Layout,
+    Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
+};
 use sim_engine::{
     explore::swarm::pick, platform::topology::NodeId, util::random::Random,
     world::site_state::Occasion,
@@ -13,14 +17,8 @@ use sim_engine::{
 use super::{
     draws::deal,
     nemesis::{Nemesis, RESTART_US},
+    settings::ProgramSettings,
     style::Style,
-};
-use crate::{
-    generate::{
-        settings::Settings,
-        steering::Outage::{self, GracefulStop, Kill, Partition, Pause, PowerFailure},
-    },
-    node::layout::Layout,
 };
 
 /// Only a kill closes a node's connections at once, so that its peers notice it within the wake.
@@ -43,7 +41,7 @@ pub(super) struct WakeRound {
 impl WakeRound {
     /// Draws those of a seed's run. Consecutive seeds have each action, and each role as the victim.
     pub(super) fn deal(
-        settings: &Settings,
+        settings: &ProgramSettings,
         layout: &Layout<'_>,
         style: &Style,
         seed: u64,

@@ -17,10 +17,10 @@ use std::{
 };
 
 use rustc_hash::FxBuildHasher;
+use sim_engine::story::timeline::item::{Item, Kind, Relevance, Source, State};
 
 use super::{
     evidence::{self, DECISIVE},
-    item::{Item, Kind, Relevance, Source, State},
     overlaps::Overlap,
 };
 

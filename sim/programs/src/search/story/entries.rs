@@ -2,11 +2,12 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use super::{
-    causes::{ESSENTIAL, NOTABLE, shape},
-    item::{Item, Kind, Point, Source, is_further_segment},
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Point, Source, is_further_segment},
+    util::text::{TIED, length, ms},
 };
-use crate::util::text::{TIED, length, ms};
+
+use super::causes::{ESSENTIAL, NOTABLE, shape};
 
 /// The pause that ends a series of file operations, and that after which a repeated one begins the next, in microseconds.
 const SERIES_GAP_US: u64 = 100_000;

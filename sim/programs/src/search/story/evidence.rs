@@ -15,9 +15,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sim_engine::story::timeline::item::{Item, Kind, Source, State, during, is_further_segment};
+
 use super::{
     interruptions::{self, interruptions},
-    item::{Item, Kind, Source, State, during, is_further_segment},
     overlaps::Overlap,
 };
 

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::item::{Item, Kind, Source, State, during};
-use crate::util::text::count;
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Source, State, during},
+    util::text::count,
+};
 
 /// The number of the latest interruptions that are shown. Each takes up to ten lines.
 const MAX_INTERRUPTIONS: usize = 2;

@@ -1,17 +1,21 @@
 //! The story of a run of programs: the heaviest entries that fit one screen, in time order.
 
-use super::{
-    causes::NOTABLE,
-    entries::{Entry, entries, without_middle},
-    evidence::DECISIVE,
-    item::{Item, Kind, Point, Source},
-};
-use crate::{
+use sim_engine::{
     check::violation::Violation,
+    story::timeline::{
+        item::{Item, Kind, Point, Source},
+        selector::{Layout, Row, Story},
+    },
     util::{
         readable,
         text::{TIED, count, ms, truncated_to, wrapped},
     },
+};
+
+use super::{
+    causes::NOTABLE,
+    entries::{Entry, entries, without_middle},
+    evidence::DECISIVE,
 };
 
 /// The length of a story, in lines. A failure prints up to six more.
@@ -30,29 +34,12 @@ const MIN_TEXT_CHARS: usize = 96;
 /// The space that a line break between two words may waste.
 const WRAP_MARGIN: usize = 24;
 
-pub(crate) struct Story {
-    pub(crate) text: String,
-    pub(crate) rows: Vec<Row>,
+/// Writes a story in a layout.
+pub(super) struct Writer<'a> {
+    pub(super) layout: &'a Layout,
 }
 
-/// A line of a story that has a time.
-pub(crate) struct Row {
-    pub(crate) at_us: u64,
-    /// Its label, and its description.
-    pub(crate) text: String,
-    is_marked: bool,
-}
-
-/// The settings of a story.
-pub(super) struct Layout {
-    pub(super) width: usize,
-    /// Whether it has all entries, uncut.
-    pub(super) is_full: bool,
-    /// The lines of the verdict, if the run has passed.
-    pub(super) pass: Vec<String>,
-}
-
-impl Layout {
+impl Writer<'_> {
     pub(super) fn story(
         &self,
         header: &str,
@@ -60,9 +47,10 @@ impl Layout {
         weights: &[i32],
         violation: Option<&Violation>,
     ) -> Story {
-        let mut entries = entries(items, weights, !self.is_full);
-        let header = wrapped(header, self.width, 2);
-        let pass = || self.pass.iter().map(|line| wrapped(line, self.width, 4)).collect();
+        let mut entries = entries(items, weights, !self.layout.is_full);
+        let header = wrapped(header, self.layout.width, 2);
+        let pass =
+            || self.layout.pass.iter().map(|line| wrapped(line, self.layout.width, 4)).collect();
         let verdict = violation.map_or_else(pass, |violation| self.verdict(violation));
 
         let total = entries.len();
@@ -70,13 +58,13 @@ impl Layout {
         let format = |chosen: &[Entry<'_>]| {
             let mut legend = legend(chosen, total, faults);
             legend.extend(violation.map(|_| " replay --gdb debugs it."));
-            let legend = wrapped(&legend, self.width, 14);
+            let legend = wrapped(&legend, self.layout.width, 14);
 
             let rows = self.rows(chosen);
             let lines = String::from_iter(rows.iter().map(|row| self.format_row(row)));
             Story { text: [&*header, &legend, &lines, &verdict].concat().replace(TIED, " "), rows }
         };
-        if self.is_full {
+        if self.layout.is_full {
             return format(&entries);
         }
 
@@ -128,13 +116,13 @@ impl Layout {
         let mark = if row.is_marked { ">" } else { " " };
         let text = row.text.replace('\n', &format!("\n{:INDENT$}", ""));
         let text = format!("{mark}{:>11}  {text}", ms(row.at_us));
-        text.lines().map(|line| wrapped(line, self.width, INDENT)).collect()
+        text.lines().map(|line| wrapped(line, self.layout.width, INDENT)).collect()
     }
 
     fn cut(&self, text: String, Entry { item, weight, .. }: &Entry<'_>) -> String {
-        let line = self.width.saturating_sub(INDENT + 1).max(MIN_TEXT_CHARS);
+        let line = self.layout.width.saturating_sub(INDENT + 1).max(MIN_TEXT_CHARS);
         match (item.kind, item.source) {
-            _ if self.is_full => text,
+            _ if self.layout.is_full => text,
             (_, Source::Disk) => truncated_to(text, 2 * line - WRAP_MARGIN),
             (Kind::Operation | Kind::Fault, _) | (_, Source::File) => {
                 without_middle(&text, 2 * line - WRAP_MARGIN)
@@ -152,8 +140,9 @@ impl Layout {
     }
 
     fn verdict(&self, violation: &Violation) -> String {
-        let mut lines = if self.is_full { all_lines(violation) } else { kept_lines(violation) };
-        if !self.is_full {
+        let mut lines =
+            if self.layout.is_full { all_lines(violation) } else { kept_lines(violation) };
+        if !self.layout.is_full {
             let max_chars = max_line_chars(&lines);
             for line in &mut lines {
                 *line = without_middle(line, max_chars);
@@ -164,7 +153,7 @@ impl Layout {
             (!violation.also.is_empty())
                 .then(|| format!("also failed: {}", violation.also.join(", "))),
         );
-        lines.iter().map(|line| wrapped(line, self.width, 2)).collect()
+        lines.iter().map(|line| wrapped(line, self.layout.width, 2)).collect()
     }
 }
 

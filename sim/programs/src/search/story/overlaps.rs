@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::item::{Item, Kind, Source, State, during, is_further_segment};
+use sim_engine::story::timeline::item::{Item, Kind, Source, State, during, is_further_segment};
 
 /// The number of messages before an operation's last one in which rivals are sought. Each costs a search for its reply.
 const MAX_CANDIDATES: usize = 200;

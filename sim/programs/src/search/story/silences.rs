@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::item::{Item, Kind, Point, Source, State};
-use crate::util::text::length;
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Point, Source, State},
+    util::text::length,
+};
 
 /// The time for which the final audit must have waited, and two nodes must have been silent, in microseconds.
 const MIN_WAIT_US: u64 = 2_000_000;

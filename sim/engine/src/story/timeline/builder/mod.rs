@@ -9,11 +9,7 @@ use std::{
     ops::Range,
 };
 
-use super::{
-    evidence::add_findings,
-    item::{Item, Kind, Point, Relevance, Source, State, clipped},
-    silences::add_silences,
-};
+use super::item::{Item, Kind, Point, Relevance, Source, State, clipped};
 use crate::{
     events::{annotation::Annotation, log::StoryEvent},
     input::{
@@ -116,8 +112,9 @@ pub(super) fn program_items<S: HasNarrator>(
 
     let mut items = builder.finish();
     items.sort_by_key(|item| item.start.order);
-    add_silences(&mut items);
-    add_findings(&mut items);
+    if let Some(selector) = S::selector(scenario) {
+        selector.add_findings(&mut items);
+    }
     items
 }
 
