@@ -16,6 +16,7 @@ use super::{
     tree::Tree,
     volume::{FileLock, Volume, VolumeFault, VolumeState},
 };
+use crate::util::sort;
 
 /// An open file or directory of a [`Volume`]. It fails once its process has exited.
 #[derive(Clone)]
@@ -120,7 +121,9 @@ impl Volume {
         let mut entries = self.read(|tree| -> io::Result<Vec<_>> {
             Ok(tree.list(path)?.into_iter().map(|(name, id)| (name, tree.status(id))).collect())
         })?;
-        entries.sort_by_key(|(name, _)| xxh3_64_with_seed(name.as_bytes(), self.0.options.seed));
+        sort::by_key(&mut entries, |(name, _)| {
+            xxh3_64_with_seed(name.as_bytes(), self.0.options.seed)
+        });
         Ok(entries)
     }
 

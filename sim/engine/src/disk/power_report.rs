@@ -1,7 +1,7 @@
 //! A power failure of a tree of files, with the lines that say what it kept, lost and tore.
 
 use super::{damage::Extent, names::FileId, tree::Tree};
-use crate::util::random::Random;
+use crate::util::{random::Random, sort};
 
 /// The maximum number of ranges or directory operations that one line lists.
 const MAX_ITEMS: usize = 4;
@@ -69,7 +69,7 @@ pub(super) fn power_off(tree: &mut Tree, random: &mut Random) -> Vec<String> {
 
 /// Joins the lines of a power failure, with the losses first.
 pub(crate) fn summary(mut lines: Vec<String>) -> String {
-    lines.sort_by_key(|line| line.starts_with(KEEPS));
+    sort::by_key(&mut lines, |line| line.starts_with(KEEPS));
     if lines.is_empty() { "has no unsynced writes".into() } else { lines.join("; ") }
 }
 

@@ -4,6 +4,7 @@ use crate::{
     check::violation::Violation,
     events::log::{detail_this_thread, first_difference},
     run::{CONFIGURATION, Verdict, property::HasProperties},
+    util::sort,
 };
 
 /// The property that is violated if two runs of one seed differ.
@@ -121,8 +122,8 @@ fn likely_cause(one: &str, other: &str) -> Option<&'static str> {
     let is_clock = left.contains(&"tv_sec") || left.contains(&"tv_nsec");
     let (&first, &second) = left.iter().zip(&right).find(|(left, right)| left != right)?;
 
-    left.sort_unstable();
-    right.sort_unstable();
+    sort::ascending(&mut left);
+    sort::ascending(&mut right);
     let unit = first.trim_start_matches(|it: char| it.is_ascii_digit());
     let is_timestamp = first.len() >= 10 && first.get(..6) == second.get(..6);
     let is_long_number = |word: &str| word.len() >= 5 && word.contains(char::is_numeric);

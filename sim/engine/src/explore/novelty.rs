@@ -10,7 +10,10 @@ use std::collections::{BTreeMap, BTreeSet, hash_map::Entry};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::record::tally::{CoverageAssertion, Tally};
+use crate::{
+    record::tally::{CoverageAssertion, Tally},
+    util::sort,
+};
 
 /// The pairwise coverage of a set of runs.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +30,7 @@ impl Novelty {
     pub fn add(&mut self, seed: u64, tally: &Tally) -> usize {
         self.runs += 1;
         let mut indices: Vec<u32> = tally.names().map(|name| self.index(name)).collect();
-        indices.sort_unstable();
+        sort::ascending(&mut indices);
 
         // Each counter also pairs with itself, so that a new counter counts even if it occurs alone.
         let mut new = 0;
@@ -81,7 +84,7 @@ impl Novelty {
     /// chance that the next run covers a new pair.
     pub fn alone(&self) -> (u64, u64) {
         let alone = self.pairs.values().filter(|(_, is_alone)| *is_alone);
-        let seeds: BTreeSet<u64> = alone.map(|(seed, _)| *seed).collect();
+        let seeds: BTreeSet<u64> = sort::set(alone.map(|(seed, _)| *seed));
         (self.runs, seeds.len() as u64)
     }
 
@@ -110,14 +113,14 @@ impl Novelty {
             (first.min(second), first.max(second), is_alone.then_some(*seed))
         };
         let mut pairs: Vec<_> = self.pairs.iter().map(ranked).collect();
-        pairs.sort_unstable();
+        sort::ascending(&mut pairs);
         Snapshot { runs: self.runs, names: self.names.keys().cloned().collect(), pairs }
     }
 
     /// Reverses [`Self::snapshot`]. Returns `None` if a name is repeated, or a pair refers to no name.
     pub(crate) fn restore(snapshot: Snapshot) -> Option<Self> {
         let count = snapshot.names.len();
-        let names: BTreeMap<String, u32> = snapshot.names.into_iter().zip(0..).collect();
+        let names: BTreeMap<String, u32> = sort::map(snapshot.names.into_iter().zip(0..));
 
         let pair = |(first, second, seed): (u32, u32, Option<u64>)| {
             let is_valid = first <= second && (second as usize) < count;

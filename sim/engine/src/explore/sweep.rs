@@ -29,6 +29,7 @@ use crate::{
         conclusion::Conclusion,
         interrupt::{self, Signal},
         panics::describe_panic,
+        sort,
     },
     world::INVARIANT,
 };
@@ -209,7 +210,7 @@ pub fn controlled_sweep<S: HasProperties>(
 
     let wall = sweeper.elapsed();
     let mut state = sweeper.state.into_inner().expect("lock is not poisoned");
-    state.swept.failed.sort_by_key(|failed| failed.seed);
+    sort::by_key(&mut state.swept.failed, |failed| failed.seed);
     state.swept.wall = wall;
     Ok(state)
 }
@@ -439,7 +440,7 @@ fn add_seed(total: &mut SweepResult, seed: u64, summary: &RunSummary) {
 pub fn add_later_pass(swept: &mut SweepResult, later: SweepResult) {
     // The sort is stable, so a seed that fails in both passes keeps the failure of its first.
     swept.failed.extend(later.failed);
-    swept.failed.sort_by_key(|failed| failed.seed);
+    sort::by_key(&mut swept.failed, |failed| failed.seed);
     swept.failed.dedup_by_key(|failed| failed.seed);
 
     swept.tally.merge(&later.tally);

@@ -11,6 +11,7 @@ use crate::{
     interface::system::RecordedOperationOf,
     record::history::{Outcome, RecordedOperation, TIMEOUT},
     run::{operator::Operator as _, property::HasProperties},
+    util::sort,
     world::{INVARIANT, MISUSE, Wake, invariant::Invariant as _},
 };
 
@@ -42,7 +43,7 @@ impl<S: HasProperties> Run<'_, S> {
     pub(super) fn advance_requests(&mut self) {
         let count = std::mem::take(&mut self.world.sites.wanted_requests) as usize;
         let mut unsent: Vec<_> = self.clients.iter().flatten().copied().collect();
-        unsent.sort_unstable();
+        sort::ascending(&mut unsent);
         let Some(last) = unsent.iter().take(count).next_back().filter(|_| self.is_paced) else {
             return;
         };

@@ -45,6 +45,7 @@ use crate::{
     interface::system::{PlanOf, RecordedOperationOf, ScenarioOf},
     record::tally::Topic,
     run::{operator::Operator as _, property::HasProperties},
+    util::sort,
     world::{Incarnation, Turn, Wake, World},
 };
 
@@ -260,7 +261,7 @@ impl<'a, S: HasProperties> Run<'a, S> {
             FaultState::new(fault.kind.clone(), fault.for_ms.saturating_mul(1_000), Origin::Plan)
         });
         let mut agenda = extension.faults.clone();
-        agenda.sort_by_key(|fault| fault.at_us);
+        sort::by_key(&mut agenda, |fault| fault.at_us);
 
         let count = scenario.operations.iter().map(|op| op.client as usize + 1).max().unwrap_or(0);
         let mut clients = vec![VecDeque::new(); count];

@@ -21,7 +21,10 @@ use crate::{
     },
     interface::system::ScenarioOf,
     run::{LIVENESS, LOST_WRITE, RUNAWAY, STEP_LIMIT, Verdict, clients::AUDITOR},
-    util::text::{length, ms, one_line, truncated},
+    util::{
+        sort,
+        text::{length, ms, one_line, truncated},
+    },
     world::FILE,
 };
 
@@ -90,7 +93,7 @@ pub fn lines<S: HasNarrator>(
     let violation = verdict.violation.as_ref();
     let key = violation.and_then(|violation| violation.key.as_deref());
     let marked: BTreeSet<usize> =
-        violation.iter().flat_map(|violation| violation.operations.iter().copied()).collect();
+        sort::set(violation.iter().flat_map(|violation| violation.operations.iter().copied()));
     let is_folded = is_about_progress(verdict);
     let (shown, omitted_operations) = select_operations(scenario, verdict, narrator, key, &marked);
 
@@ -204,7 +207,8 @@ fn select_operations<S: HasNarrator>(
     let of_key: Vec<usize> = (0..history.len()).filter(is_of_key).collect();
 
     let from = of_key.len().saturating_sub(MAX_OPERATIONS);
-    let mut shown: BTreeSet<usize> = of_key[from..].iter().copied().chain(marked.clone()).collect();
+    let mut shown: BTreeSet<usize> =
+        sort::set(of_key[from..].iter().copied().chain(marked.clone()));
 
     let is_folded = is_about_progress(verdict);
     let is_kept = |client| is_necessary::<S>(scenario, client) || is_folded && client == AUDITOR;

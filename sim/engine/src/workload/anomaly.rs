@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::util::sort;
+
 /// A flaw in a history, with the few operations that show it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,7 +28,7 @@ impl Anomaly {
     #[must_use]
     pub fn with_operations(mut self, operations: impl IntoIterator<Item = usize>) -> Self {
         self.operations.extend(operations);
-        self.operations.sort_unstable();
+        sort::ascending(&mut self.operations);
         self.operations.dedup();
         self
     }

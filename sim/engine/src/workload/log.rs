@@ -14,7 +14,10 @@ use super::{
     interface::{OperationOf, Workload},
     validation::{check_origin, check_times, malformed},
 };
-use crate::{record::history::AUDITOR, util::random::Random};
+use crate::{
+    record::history::AUDITOR,
+    util::{random::Random, sort},
+};
 
 const LOST: &str = "lost entry";
 const DUPLICATE: &str = "duplicate entry";
@@ -182,7 +185,7 @@ impl<'a> Evidence<'a> {
 
         // Reads repeat most entries, and a later sighting proves nothing new.
         let mut by_completion = Vec::from_iter(&reads);
-        by_completion.sort_by_key(|read| read.returned);
+        sort::by_key(&mut by_completion, |read| read.returned);
         let mut seen = FxHashSet::default();
         sightings.extend(
             by_completion
@@ -191,7 +194,7 @@ impl<'a> Evidence<'a> {
                 .filter(|it| seen.insert((it.offset, it.value))),
         );
 
-        sightings.sort_by_key(|sighting| (sighting.time, sighting.op));
+        sort::by_key(&mut sightings, |sighting| (sighting.time, sighting.op));
         Ok(Self { history, appends, reads, sightings })
     }
 
@@ -243,7 +246,7 @@ impl<'a> Evidence<'a> {
             self.sightings.iter().filter(|sighting| seen.insert(sighting.value)).collect();
 
         for read in self.reads.iter().filter(|read| read.is_final) {
-            let values: BTreeSet<_> = read.sightings().map(|entry| entry.value).collect();
+            let values: BTreeSet<_> = sort::set(read.sightings().map(|entry| entry.value));
             let mut earlier = firsts.iter().take_while(|first| first.time < read.invoked);
             if let Some(&&lost) = earlier.find(|first| !values.contains(&first.value)) {
                 return Err(self.omission(read, lost));
@@ -311,7 +314,7 @@ impl<'a> Evidence<'a> {
     /// Checks that each final read reaches every offset that was sighted before it began.
     fn check_final_offsets(&self, log: &BTreeMap<u64, Sighting>) -> Result<(), Anomaly> {
         let mut entries: Vec<_> = log.values().collect();
-        entries.sort_by_key(|entry| entry.time);
+        sort::by_key(&mut entries, |entry| entry.time);
 
         for read in self.reads.iter().filter(|read| read.is_final) {
             let mut earlier = entries.iter().take_while(|entry| entry.time < read.invoked);

@@ -13,7 +13,10 @@ use super::{
     interface::{OperationOf, Workload},
     validation::{acknowledged, check_origin, check_times, has_failed, malformed},
 };
-use crate::{record::history::AUDITOR, util::random::Random};
+use crate::{
+    record::history::AUDITOR,
+    util::{random::Random, sort},
+};
 
 /// How many requests back a remove chooses its element. Recent elements are the ones still being replicated.
 const REMOVE_DISTANCE: u64 = 6;
@@ -95,7 +98,7 @@ impl Workload for Set {
         record_sightings(history, &reads, &mut lives)?;
 
         // Then compare the reads with those lives. The final reads follow convergence, so they may never be stale.
-        reads.sort_by_key(|read| read.invoked);
+        sort::by_key(&mut reads, |read| read.invoked);
         let (finals, others): (Vec<_>, Vec<_>) =
             reads.into_iter().partition(|read| history[read.op].client == AUDITOR);
         check_present(&finals, &lives, "lost element")?;

@@ -7,7 +7,7 @@ use sim_engine::{
     explore::swarm::pick,
     input::scenario::{AdminOperation, ScheduledAdminOperation},
     platform::topology::{NodeId, Topology},
-    util::random::Random,
+    util::{random::Random, sort},
 };
 
 use super::role::RoleOptions;
@@ -161,7 +161,7 @@ impl Membership {
     ) -> Vec<ScheduledAdminOperation<AdminStep>> {
         let count = random.random_range(0..=MAX_STEPS);
         let mut times_ms: Vec<u64> = (0..count).map(|_| random.random_range(0..load_ms)).collect();
-        times_ms.sort_unstable();
+        sort::ascending(&mut times_ms);
 
         let mut steps = Vec::new();
         for at_ms in times_ms {

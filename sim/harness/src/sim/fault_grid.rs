@@ -1,6 +1,6 @@
 //! The table of a stack's services and their faults, as text.
 
-use sim_engine::record::tally::Tally;
+use sim_engine::{record::tally::Tally, util::sort};
 
 use crate::verdict::role_faults::{self, Row};
 
@@ -19,7 +19,7 @@ pub(super) fn lines(tally: &Tally) -> Vec<String> {
 
     let others = format!("{} others", (rows.len() + 1).saturating_sub(MAX_ROWS));
     if rows.len() > MAX_ROWS {
-        rows.sort_by_key(|row| row.counts.iter().sum::<u64>());
+        sort::by_key(&mut rows, |row| row.counts.iter().sum::<u64>());
         let rest = rows.split_off(MAX_ROWS - 1);
         let sum = |column: usize| rest.iter().map(|row| row.counts[column]).sum();
         rows.push(Row { role: &others, counts: (0..rest[0].counts.len()).map(sum).collect() });

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use sim_engine::{record::tally::Tally, util::text};
+use sim_engine::{
+    record::tally::Tally,
+    util::{sort, text},
+};
 
 use crate::{
     node::role::RoleOptions,
@@ -67,7 +70,7 @@ pub(super) fn reported(tally: &Tally, roles: &[RoleOptions]) -> Vec<Gap> {
     }
 
     let mut reports = Vec::from_iter(reporters);
-    reports.sort_by_key(|((kind, _), names)| (*kind, names.len(), names[0]));
+    sort::by_key(&mut reports, |((kind, _), names)| (*kind, names.len(), names[0]));
     for ((kind, what), names) in reports {
         gaps.push(kind.gap(format!("{}: {}", first_names(&names), text::one_line(what))));
     }

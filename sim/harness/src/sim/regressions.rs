@@ -15,7 +15,7 @@ use sim_engine::{
     input::{fault::FaultKind, fault_table::FaultName},
     record::tally::Topic,
     story::omissions::{self, Omitted},
-    util::{interrupt, text},
+    util::{interrupt, sort, text},
 };
 
 use super::{policy::interface::Regression, progress::Progress, simulation::Simulation};
@@ -124,7 +124,7 @@ impl Simulation {
         paths.retain(|path| {
             path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("ron"))
         });
-        paths.sort();
+        sort::ascending(&mut paths);
 
         let mut regressions = Regressions::default();
         for (index, path) in paths.iter().enumerate() {

@@ -5,7 +5,10 @@ use std::{fmt, sync::Arc};
 use sim_engine::{
     explore::sweep::SweepResult,
     record::tally::{Tally, Topic},
-    util::text::{self, count},
+    util::{
+        sort,
+        text::{self, count},
+    },
 };
 
 use super::{
@@ -268,7 +271,7 @@ impl Simulation {
         let evaluated = tally.checks().filter_map(|(name, _)| name.strip_prefix(SOMETIMES));
         let mut never: Vec<&str> = evaluated.chain(self.reached.iter().copied()).collect();
         never.retain(|name| tally.count(Topic::Event, name) == 0);
-        never.sort_unstable();
+        sort::ascending(&mut never);
         never.dedup();
         if never.is_empty() {
             return Ok(());

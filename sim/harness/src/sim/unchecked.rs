@@ -5,7 +5,10 @@ use std::{any::TypeId, collections::BTreeSet};
 use sim_engine::{
     input::fault_table::{FaultName, NodeKinds, RoleRule},
     record::tally::{Tally, Topic},
-    util::text::{self, count},
+    util::{
+        sort,
+        text::{self, count},
+    },
     workload::UNDECIDED,
 };
 
@@ -221,7 +224,7 @@ impl Simulation {
     }
 
     fn unfired_fault_points(&self, tally: &Tally) -> Option<String> {
-        let mut unfired: BTreeSet<&str> = self.fault_points.iter().copied().collect();
+        let mut unfired: BTreeSet<&str> = sort::set(self.fault_points.iter().copied());
         for (name, firings) in firings(tally) {
             if firings > 0 {
                 unfired.remove(name);

@@ -14,7 +14,10 @@ use sim_engine::{
     input::plan::{FileHashes, SavedRun},
     record::host_reads::{HostReads, hash_of_names},
     run::Verdict,
-    util::text::{count, one_line},
+    util::{
+        sort,
+        text::{count, one_line},
+    },
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -206,7 +209,7 @@ fn changed_files(plan: &Plan) -> Vec<String> {
     let mut changes = changes(plan, &reads);
 
     // The library under test is more often in the project than among the system's files.
-    changes.sort_by_key(|(change, path)| (*change, !reads.is_in_project(path)));
+    sort::by_key(&mut changes, |(change, path)| (*change, !reads.is_in_project(path)));
 
     let describe = |(change, path): &(Change, String)| {
         let verb = match change {

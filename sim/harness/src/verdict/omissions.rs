@@ -16,6 +16,7 @@ use sim_engine::{
     run::Verdict,
     util::{
         names::with_node_names,
+        sort,
         text::{count, nodes, one_line, truncated},
     },
 };
@@ -29,7 +30,7 @@ use crate::node::{
 /// Ends the story of a pass with its omissions. `known` has those of the plan, and then those that the run has recorded.
 pub(crate) fn annotate(plan: &Plan, mut known: Vec<Omission>, verdict: &mut Verdict<Adapter>) {
     known.extend(missed_stalls(plan, verdict));
-    known.sort_by_key(|omission| omission.at_us);
+    sort::by_key(&mut known, |omission| omission.at_us);
 
     // A request that the test has lost matters most. The others often only follow from the faults.
     let omissions = [unknown_requests(plan), known, unsent_requests(plan, verdict)];
@@ -138,7 +139,7 @@ fn unsent_requests(plan: &Plan, verdict: &Verdict<Adapter>) -> Vec<Omission> {
     }
 
     // The final reads and the burst have clients of their own.
-    let clients = BTreeSet::from_iter(plan.operations.iter().map(|operation| operation.client));
+    let clients = sort::set(plan.operations.iter().map(|operation| operation.client));
     let invoked = || verdict.history.iter().filter(|op| clients.contains(&op.client));
     let describe = |number: usize| {
         Subject::Work(format!("{number} of {}", count(plan.operations.len(), "request")))

@@ -2,7 +2,7 @@
 //!
 //! They are counters of a tally, so that they add up over runs and shards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use sim_engine::{
     check::known_failure::KNOWN_FAILURE,
@@ -12,7 +12,7 @@ use sim_engine::{
         history::Outcome,
         tally::{AGE_LIMIT, SITE, Tally, Topic},
     },
-    util::text,
+    util::{sort, text},
 };
 
 use super::{requests::kind, role_faults::ROLE_FAULT};
@@ -127,7 +127,7 @@ pub(crate) fn count_operations(
     let Some(vocabulary) = checks.vocabulary() else { return };
 
     // The final reads and the burst have clients of their own.
-    let clients = BTreeSet::from_iter(plan.operations.iter().map(|op| op.client));
+    let clients = sort::set(plan.operations.iter().map(|op| op.client));
     let sent = history.iter().filter(|op| clients.contains(&op.client) && !is_skipped(op, checks));
     tally.add_checks(PLANNED, plan.operations.len() as u64);
     tally.add_checks(SENT, sent.count() as u64);
@@ -219,7 +219,7 @@ pub(crate) fn summary_lines(tally: &Tally, attempt_lines: Vec<String>) -> Vec<St
     lines.extend(attempt_lines);
     let sites = |min_faults| {
         let selected = RoleSite::all(tally).filter(|(_, faults)| *faults >= min_faults);
-        BTreeSet::from_iter(selected.map(|(it, _)| (it.role, it.site))).len()
+        sort::set(selected.map(|(it, _)| (it.role, it.site))).len()
     };
     if let (total @ 1.., hit) = (sites(0), sites(1)) {
         lines.push(format!("sites in the programs: {hit} of {total} got a fault"));

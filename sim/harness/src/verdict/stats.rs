@@ -1,7 +1,7 @@
 //! Request statistics, from which a sweep learns whether the system did anything. Jepsen's `stats` checker is the model.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use sim_engine::{
         tally::Tally,
     },
     run::clients::AUDITOR,
+    util::sort,
 };
 
 use super::requests::{SAMPLES, changes, kinds};
@@ -55,7 +56,7 @@ pub(crate) fn count(
     tally: &mut Tally,
 ) {
     let audit = history.iter().filter(|op| op.client == AUDITOR && op.outcome.answer().is_some());
-    for node in BTreeSet::from_iter(audit.map(|op| op.node)) {
+    for node in sort::set(audit.map(|op| op.node)) {
         tally.add_checks(format!("{SERVED}{node}"), 1);
     }
 

@@ -28,7 +28,7 @@ use sim_engine::{
     platform::role_site::RoleSite,
     run::Verdict,
     story::omissions,
-    util::text,
+    util::{sort, text},
 };
 
 /// There are as many retries as fit in this number of lines of the event log. Most lines are system calls, so they measure the cost
@@ -77,7 +77,7 @@ fn at_other_sites(fault: &SiteFault, sites: &[RoleSite], plan: &Plan) -> Vec<Fau
             .collect(),
         _ => sites.iter().filter(is_similar).map(|other| other.site).collect(),
     };
-    others.sort_unstable();
+    sort::ascending(&mut others);
     others.dedup();
 
     let moved = |site| FaultKind::AtSite(SiteFault { site, ..fault.clone() });

@@ -15,7 +15,10 @@ use harness::{
 };
 use sim_engine::{
     record::tally::Tally,
-    util::text::{self, count},
+    util::{
+        sort,
+        text::{self, count},
+    },
 };
 
 /// The gaps get at most this many entries and lines, which leaves the rest of a terminal to the counters.
@@ -96,7 +99,7 @@ impl Screen for StackScreen {
                 chosen.push((gap.kind, lines));
             }
         }
-        chosen.sort_by_key(|(kind, _)| *kind);
+        sort::by_key(&mut chosen, |(kind, _)| *kind);
 
         let omitted = gaps.len() - chosen.len();
         let mut lines = Vec::from_iter(chosen.into_iter().flat_map(|(_, lines)| lines));
@@ -118,7 +121,7 @@ fn candidates(gaps: &[Gap]) -> Vec<&Gap> {
         *earlier += 1;
     }
 
-    turns.sort_by_key(|(turn, gap)| (*turn, gap.kind));
+    sort::by_key(&mut turns, |(turn, gap)| (*turn, gap.kind));
     turns.into_iter().map(|(_, gap)| gap).collect()
 }
 

@@ -34,15 +34,12 @@ mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use self::entry::Operation;
-pub use self::entry::StateMachine;
-pub use self::entry::Wording;
 use self::search::{Outcome, Search};
 pub use self::{
-    entry::{Entry, Words},
+    entry::{Entry, Operation, StateMachine, Wording, Words},
     search::Limits,
 };
-use crate::check::spec::Spec;
+use crate::{check::spec::Spec, util::sort};
 
 /// The default budget of [`check`], in search steps for each key.
 pub const DEFAULT_BUDGET: u64 = 2_000_000;
@@ -168,8 +165,9 @@ fn partition<'a, S: StateMachine>(history: &[Operation<'a, S>]) -> Vec<Partition
 
     let mut partitions = Vec::new();
     for (key, mut indices) in keys {
-        indices
-            .sort_by_key(|&index| (history[index].completion.is_none(), history[index].deadline()));
+        sort::by_key(&mut indices, |&index| {
+            (history[index].completion.is_none(), history[index].deadline())
+        });
         let entries = indices.iter().map(|&index| history[index]).collect();
         partitions.push(Partition { key, entries, indices });
     }
@@ -191,7 +189,7 @@ impl<S: StateMachine> Partition<'_, S> {
 
         let mut window: Vec<usize> =
             window.into_iter().map(|position| self.indices[position]).collect();
-        window.sort_unstable();
+        sort::ascending(&mut window);
         window.dedup();
         Verdict::Violation { key: self.key.to_owned(), window, explanation }
     }

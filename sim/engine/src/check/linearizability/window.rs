@@ -14,6 +14,7 @@ use super::{
     entry::{Operation, StateMachine, Wording},
     search::{Limits, Outcome, Search},
 };
+use crate::util::sort;
 
 /// The most allowed responses that an explanation lists.
 const MAX_RESPONSES: usize = 4;
@@ -144,7 +145,7 @@ impl<'a, S: StateMachine> Trials<'a, S> {
 
     /// Forgets as many responses before the culprit's as possible, and returns the operations that remain.
     fn minimize(&mut self, culprit: usize) -> Vec<usize> {
-        let mut kept: BTreeSet<usize> = (0..=culprit).collect();
+        let mut kept: BTreeSet<usize> = sort::set(0..=culprit);
         let (reads, writes): (Vec<_>, Vec<_>) =
             (0..culprit).partition(|&index| S::is_read_only(self.entries[index].request));
 
@@ -210,7 +211,7 @@ fn sentence<S: StateMachine>(
     let describe = |response| wording.response(culprit.request, response);
     let response = culprit.completion.map(|(_, response)| describe(response)).unwrap_or_default();
     let mut allowed: Vec<String> = allowed.iter().copied().map(describe).collect();
-    allowed.sort_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+    sort::by(&mut allowed, |a, b| (a.len(), a).cmp(&(b.len(), b)));
 
     let reason = match (allowed.join(" or "), complete) {
         (list, _) if list.is_empty() => {

@@ -22,16 +22,15 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
-pub use self::format::DATE_SETTING;
 use self::format::{Contents, Header, Remainder};
 pub use self::{
     error::ShardError,
     file::{MAX_FILE_BYTES, prepare, read_file, write_file},
-    format::Identity,
+    format::{DATE_SETTING, Identity},
     part::{MAX_SHARDS, Shard},
 };
 use super::sweep::{Sweep, SweepResult};
-use crate::input::date::Date;
+use crate::{input::date::Date, util::sort};
 
 /// The result of merging all shards of a sweep.
 #[derive(Clone, Debug)]
@@ -146,7 +145,7 @@ pub fn merge(paths: &[PathBuf]) -> Result<MergeResult, ShardError> {
         return Err(ShardError::Missing { path: path.clone(), missing, count });
     }
 
-    total.failed.sort_by_key(|failed| failed.seed);
+    sort::by_key(&mut total.failed, |failed| failed.seed);
     Ok(MergeResult { swept: total, sweep: header.sweep(), identity: header.identity })
 }
 

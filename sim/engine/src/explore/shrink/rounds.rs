@@ -14,6 +14,7 @@ use crate::{
     },
     interface::system::PlanOf,
     run::{Verdict, property::HasProperties},
+    util::sort,
 };
 
 /// The finest division of a run of which parts are removed. A part is then about a round.
@@ -117,7 +118,7 @@ where
     pub(super) fn cut_fault_types(&mut self) {
         let name_of = |fault: &PlannedFault| effect_type(fault).name();
         let mut names = Vec::from_iter(self.best.scenario.planned_faults().iter().map(name_of));
-        names.sort_unstable();
+        sort::ascending(&mut names);
 
         for same in names.chunk_by(|one, other| one == other).filter(|same| same.len() > 1) {
             let mut candidate = self.best.scenario.clone();

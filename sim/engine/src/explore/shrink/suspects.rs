@@ -18,6 +18,7 @@ use crate::{
     interface::system::{PlanOf, RecordedOperationOf},
     record::history::{AUDITOR, Outcome},
     run::{Verdict, property::HasProperties},
+    util::sort,
 };
 
 /// The least time for which a fault waits before it is due to reach its site, in microseconds. A cut changes the latencies that a
@@ -84,7 +85,7 @@ pub(super) fn anchored_faults<S: HasProperties>(
         anchored.push((hit_us, PlannedFault::new(at_us, for_us, fault.kind.clone())));
     }
 
-    anchored.sort_by_key(|(at_us, _)| *at_us);
+    sort::by_key(&mut anchored, |(at_us, _)| *at_us);
     anchored.into_iter().map(|(_, fault)| fault).collect()
 }
 
@@ -116,7 +117,7 @@ where
 
         // The first choice has the operations that show the violation. The second adds those that a fault has interrupted, and
         // that may have left half of their work behind.
-        let marked = BTreeSet::from_iter(violation.operations.iter().copied());
+        let marked = sort::set(violation.operations.iter().copied());
         let mut interrupted = marked.clone();
         let mut of_key = marked.clone();
         for (index, operation) in first.history.iter().enumerate().take(last) {
@@ -185,12 +186,12 @@ where
         let plan = &self.best.scenario;
         let faults = &plan.extension.faults;
         let mut ranking = Vec::from_iter(0..faults.len());
-        ranking.sort_by_key(|index| {
+        sort::by_key(&mut ranking, |index| {
             focus.iter().map(|at_us| distance_us(&faults[*index], *at_us)).min()
         });
 
         let with_nearest = |count: usize| {
-            let kept = BTreeSet::from_iter(&ranking[..count]);
+            let kept = sort::set(&ranking[..count]);
             let mut candidate = plan.clone();
             candidate.extension.faults = kept.iter().map(|index| faults[**index].clone()).collect();
             candidate

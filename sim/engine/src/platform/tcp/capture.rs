@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::packet::{Body, Id, Portable, Segment, Side, Udp};
-use crate::platform::topology::NodeId;
+use crate::{platform::topology::NodeId, util::sort};
 
 /// The ports for the streams whose clients have none: those of services, and those of the workload.
 const FIRST_SPARE_PORT: u16 = 61_000;
@@ -70,7 +70,7 @@ struct Stream {
 
 /// Converts the packets of a run that starts at `start_us` since the Unix epoch. Bare acknowledgements are left out.
 pub fn capture(mut packets: Vec<SentPacket>, start_us: u64) -> Vec<CapturedPacket> {
-    packets.sort_by_key(|packet| packet.at_us);
+    sort::by_key(&mut packets, |packet| packet.at_us);
 
     let mut streams = BTreeMap::new();
     packets.into_iter().filter_map(|sent| convert(sent, start_us, &mut streams)).collect()

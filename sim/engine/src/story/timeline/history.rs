@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     record::history::{AUDITOR, Outcome, RecordedOperation},
-    util::text::length,
+    util::{sort, text::length},
     workload::Anomaly,
 };
 
@@ -59,7 +59,7 @@ pub fn excerpt_html(history: &Excerpt, length: usize, anomaly: &Anomaly, story: 
 
     let mut items = Vec::from_iter(items.into_values());
     items.push(violation(anomaly, &items));
-    items.sort_by_key(|item| item.start.order);
+    sort::by_key(&mut items, |item| item.start.order);
     let omitted = length - history.len() + item::truncate(&mut items, super::MAX_ITEMS);
 
     super::page(&json!({
@@ -86,10 +86,9 @@ fn operations(history: &Excerpt) -> BTreeMap<usize, Item> {
         events.push((op.invoked, false, index));
         events.extend(op.returned.map(|returned| (returned, true, index)));
     }
-    events.sort_unstable();
+    sort::ascending(&mut events);
 
-    let mut items =
-        BTreeMap::from_iter(history.iter().map(|(&index, op)| (index, operation(index, op))));
+    let mut items = sort::map(history.iter().map(|(&index, op)| (index, operation(index, op))));
     for (order, (_, is_completion, index)) in events.into_iter().enumerate() {
         let item = items.get_mut(&index).expect("each operation has an item");
         match &mut item.end {

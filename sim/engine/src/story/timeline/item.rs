@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use crate::util::names::with_node_names;
+use crate::util::{names::with_node_names, sort};
 
 /// The maximum length of an item's text, in characters.
 const MAX_TEXT_CHARS: usize = 2_000;
@@ -294,13 +294,13 @@ pub(super) fn truncate(items: &mut Vec<Item>, limit: usize) -> usize {
 
     let violation = items.iter().find(|item| item.kind == Kind::Violation);
     let focus = violation.map_or(0, |item| item.start.order);
-    items.sort_by_key(|item| {
+    sort::by_key(items, |item| {
         let is_outline =
             item.is_directive || matches!(item.kind, Kind::Fault | Kind::Down | Kind::Phase);
         (item.relevance, !is_outline, item.start.order.abs_diff(focus))
     });
 
     items.truncate(limit);
-    items.sort_by_key(|item| item.start.order);
+    sort::by_key(items, |item| item.start.order);
     omitted
 }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     record::history::{AUDITOR, RecordedOperation},
+    util::sort,
     workload::{
         anomaly::{Anomaly, Dependency},
         validation::{acknowledged, has_failed},
@@ -52,9 +53,10 @@ struct Tail {
 /// Adds the dependencies that follow if each key has one chain of versions, which holds once no update is lost.
 pub(super) fn add_inferred(versions: &Versions<'_>, graph: &mut Graph) {
     // In a chain, each version has at most one element that extends it.
-    let successors: BTreeMap<Version, usize> = sighted(versions)
-        .map(|Sighted { id, element, parent, .. }| (Version { key: element.key, last: parent }, id))
-        .collect();
+    let successors: BTreeMap<Version, usize> =
+        sort::map(sighted(versions).map(|Sighted { id, element, parent, .. }| {
+            (Version { key: element.key, last: parent }, id)
+        }));
     let mut tails = add_tails(versions, graph);
     let edge = |from, kind, id: usize| Edge {
         from,
@@ -127,7 +129,7 @@ pub(super) fn add_real_time<A, R>(history: &[RecordedOperation<A, R>], graph: &m
     // An edge for each pair would be quadratic. Instead each time of an acknowledgement is a junction, which leads to
     // the next one.
     let mut times: Vec<u64> = history.iter().filter_map(acknowledged).collect();
-    times.sort_unstable();
+    sort::ascending(&mut times);
     times.dedup();
 
     let junctions: Vec<usize> = times.iter().map(|_| graph.add_junction()).collect();
@@ -212,11 +214,12 @@ fn overwritten<'v>(versions: &'v Versions<'_>, cycle: &[Edge]) -> Option<&'v Ele
         return None;
     }
 
-    let final_reads: BTreeMap<u32, u64> = (versions.reads.iter())
-        .filter(|read| versions.history[read.reader].client == AUDITOR)
-        .filter(|read| read.version.last.is_some())
-        .map(|read| (read.version.key, versions.history[read.reader].invoked))
-        .collect();
+    let final_reads: BTreeMap<u32, u64> = sort::map(
+        (versions.reads.iter())
+            .filter(|read| versions.history[read.reader].client == AUDITOR)
+            .filter(|read| read.version.last.is_some())
+            .map(|read| (read.version.key, versions.history[read.reader].invoked)),
+    );
     let precedes_final_read = |element: &Element| {
         let returned = acknowledged(&versions.history[element.writer]);
         returned.zip(final_reads.get(&element.key)).is_some_and(|(append, &read)| append < read)

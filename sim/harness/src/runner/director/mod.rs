@@ -22,7 +22,7 @@ use sim_engine::{
     platform::topology::NodeId,
     record::{cpu_time::Phase, fault_log::FaultLog, history::Outcome, tally::Topic},
     run::{RUNAWAY, Run},
-    util::text::one_line,
+    util::{sort, text::one_line},
     world::MISUSE,
 };
 
@@ -131,7 +131,7 @@ impl<'a> Director<'a> {
         }
 
         let mut steps = plan.changes.clone();
-        steps.sort_by_key(|step| step.at_ms);
+        sort::by_key(&mut steps, |step| step.at_ms);
         let mut director = Self {
             plan,
             checks,

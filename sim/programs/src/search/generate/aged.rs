@@ -11,7 +11,7 @@ use sim_engine::{
     input::{fault_table::FaultName, plan::CodeSite},
     platform::role_site::{RECORDED_US, RoleSite},
     record::tally::{Tally, Topic},
-    util::{random::Random, text::count},
+    util::{random::Random, sort, text::count},
     world::site_state::Occasion,
 };
 
@@ -206,7 +206,7 @@ impl ProgramSettings {
                 && !self.steering.sites.contains(site)
         };
         let mut times = Vec::from_iter(RoleSite::times(probed).filter(is_late));
-        times.sort_by_key(|(_, first_us)| *first_us);
+        sort::by_key(&mut times, |(_, first_us)| *first_us);
 
         let mut onsets: Vec<Onset> = Vec::new();
         for (site, at_us) in times {
@@ -231,7 +231,7 @@ impl ProgramSettings {
         let mut writes = life.writes;
         writes.retain(|write| write.after_us <= until_us);
         plan.operations.splice(..0, writes);
-        plan.operations.sort_by_key(|operation| operation.after_us);
+        sort::by_key(&mut plan.operations, |operation| operation.after_us);
     }
 }
 

@@ -19,7 +19,7 @@ use sim_engine::{
         plan::{CodeSite, Meanwhile, SiteEffect, SiteFault},
     },
     platform::{role_site::RoleSite, topology::NodeId},
-    util::random::Random,
+    util::{random::Random, sort},
     world::site_state::Occasion,
 };
 
@@ -121,7 +121,7 @@ impl Author<'_> {
         }
         // A restart would cure a client that a reset has left stuck.
         if style.has_resets {
-            episodes.sort_by_key(|episode| !episode.has_restart());
+            sort::by_key(&mut episodes, |episode| !episode.has_restart());
         }
 
         // These come first, because a cluster that is still recovering may refuse an action.
@@ -195,7 +195,7 @@ impl Author<'_> {
         }
 
         let probed = &settings.steering.sites;
-        let known: BTreeSet<_> = probed.iter().map(|it| (it.role, it.site)).collect();
+        let known: BTreeSet<_> = sort::set(probed.iter().map(|it| (it.role, it.site)));
         let is_new = |it: &&RoleSite| !known.contains(&(it.role, it.site));
         let new = learned.iter().filter(is_new).copied().collect();
         let (new, new_resets) = Targets::new(&new, settings, layout).split_resets();

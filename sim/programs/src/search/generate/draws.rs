@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use sim_engine::util::random::Random;
+use sim_engine::util::{random::Random, sort};
 
 /// Returns the card at a position of an endless series of decks. So consecutive positions get every card before one repeats.
 ///
@@ -22,7 +22,7 @@ pub(super) fn spread<T>(cards: impl Iterator<Item = T>) -> Vec<T> {
     const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
     let mut numbered: Vec<_> = (0_u64..).zip(cards).collect();
-    numbered.sort_by_key(|(index, _)| index.wrapping_mul(GOLDEN));
+    sort::by_key(&mut numbered, |(index, _)| index.wrapping_mul(GOLDEN));
     numbered.into_iter().map(|(_, card)| card).collect()
 }
 

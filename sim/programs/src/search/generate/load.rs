@@ -1,7 +1,11 @@
 //! A load that lasts to the end of a run, and that keeps the evidence of a lost write.
 
 use harness::policy::plans::{Call, Plan, RoleOptions};
-use sim_engine::{explore::swarm::pick, input::fault_table::FaultName, util::random::Random};
+use sim_engine::{
+    explore::swarm::pick,
+    input::fault_table::FaultName,
+    util::{random::Random, sort},
+};
 
 use super::{settings::ProgramSettings, shape::Shape, style::Load};
 
@@ -85,7 +89,7 @@ impl ProgramSettings {
         times.extend(
             starts.into_iter().flat_map(|at_us| repeat(at_us, burst)).take(others as usize),
         );
-        times.sort_unstable();
+        sort::ascending(&mut times);
 
         // The requests that meet a fault at a site must not have moved on to other keys.
         let periods = if shape.openings.is_empty() { &KEY_PERIODS } else { &KEY_PERIODS[1..] };

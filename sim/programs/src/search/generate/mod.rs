@@ -41,7 +41,7 @@ use sim_engine::{
     },
     platform::role_site::RoleSite,
     record::tally::Tally,
-    util::random::Random,
+    util::{random::Random, sort},
 };
 
 pub(crate) use self::{
@@ -171,7 +171,7 @@ impl ProgramSettings {
         });
 
         // In this order, shrinking removes entire rounds first.
-        plan.extension.faults.sort_by_key(|fault| fault.at_us);
+        sort::by_key(&mut plan.extension.faults, |fault| fault.at_us);
         load::avoid_outages(&mut plan, random);
         let mut plan = self.with_platform(plan);
 

@@ -10,7 +10,7 @@ use sim_engine::{
         scenario::ScheduledAdminOperation,
     },
     platform::topology::NodeId,
-    util::random::Random,
+    util::{random::Random, sort},
 };
 
 use super::{draws::shuffle, settings::ProgramSettings, shape::Shape, style::Style};
@@ -70,7 +70,7 @@ pub(super) fn draw_bystanders(
 
     let role_of = |node| layout.topology.role_of(node);
     shuffle(&mut nodes, random);
-    nodes.sort_by_key(|&node| (role_of(node) == role_of(delayed), node == delayed));
+    sort::by_key(&mut nodes, |&node| (role_of(node) == role_of(delayed), node == delayed));
     Some((nodes[0], nodes[1]))
 }
 

@@ -9,7 +9,7 @@ use harness::{
 use sim_engine::{
     explore::swarm::pick,
     input::scenario::{MAX_CHANGES, ScheduledAdminOperation},
-    util::random::Random,
+    util::{random::Random, sort},
 };
 
 use super::{
@@ -75,7 +75,7 @@ impl ProgramSettings {
             starts.swap_remove(random.random_range(0..starts.len()));
         }
         plan.changes.extend(starts);
-        plan.changes.sort_by_key(|step| step.at_ms);
+        sort::by_key(&mut plan.changes, |step| step.at_ms);
     }
 
     fn draw_action_count(

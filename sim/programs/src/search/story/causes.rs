@@ -17,7 +17,10 @@ use std::{
 };
 
 use rustc_hash::FxBuildHasher;
-use sim_engine::story::timeline::item::{Item, Kind, Relevance, Source, State};
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Relevance, Source, State},
+    util::sort,
+};
 
 use super::{
     evidence::{self, DECISIVE},
@@ -122,7 +125,7 @@ impl<'a> Analysis<'a> {
     fn new(items: &'a [Item]) -> Self {
         let shapes = Vec::from_iter(items.iter().map(shape));
         let load = items.iter().position(Item::ends_start_up).unwrap_or(0);
-        let familiar = BTreeSet::from_iter(&shapes[..load]);
+        let familiar = sort::set(&shapes[..load]);
         let downtimes = items.iter().filter(|item| item.kind == Kind::Down);
 
         let mut counts = BTreeMap::<u64, usize>::new();
@@ -274,7 +277,7 @@ impl<'a> Analysis<'a> {
         let until_us = end.map_or(u64::MAX, |end| end.at + AFTERMATH_US);
 
         // For each node, the event at which the cause has reached it, and the latest message that it was sent.
-        let mut reached = BTreeMap::from_iter(items[cause].actor().map(|node| (node, 0)));
+        let mut reached = sort::map(items[cause].actor().map(|node| (node, 0)));
         let mut received = BTreeMap::new();
 
         for (index, item) in

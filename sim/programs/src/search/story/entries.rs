@@ -4,7 +4,10 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use sim_engine::{
     story::timeline::item::{Item, Kind, Point, Source, is_further_segment},
-    util::text::{TIED, length, ms},
+    util::{
+        sort,
+        text::{TIED, length, ms},
+    },
 };
 
 use super::causes::{ESSENTIAL, NOTABLE, shape};
@@ -72,7 +75,7 @@ pub(super) fn entries<'a>(items: &'a [Item], weights: &[i32], joins: bool) -> Ve
             .filter(|it| it.kind == Kind::Operation)
             .filter_map(|it| Some(it.end.as_ref()?.order)),
     );
-    replies.sort_unstable();
+    sort::ascending(&mut replies);
     let replies_before = |item: &Item| replies.partition_point(|order| *order < item.start.order);
 
     for (index, (item, &weight)) in items.iter().zip(weights).enumerate() {
@@ -213,7 +216,7 @@ pub(super) fn without_middle(text: &str, max_chars: usize) -> String {
 
 /// Lowers the weights of the entries that resemble heavier ones, and sorts all by weight. Of equals, the latest comes first.
 fn diversify(entries: &mut [Entry<'_>]) {
-    entries.sort_by_key(|entry| Reverse((entry.weight, entry.item.start.order)));
+    sort::by_key(entries, |entry| Reverse((entry.weight, entry.item.start.order)));
 
     let mut repetitions = BTreeMap::new();
     let mut crowds = BTreeMap::new();
@@ -227,7 +230,7 @@ fn diversify(entries: &mut [Entry<'_>]) {
         *repeated += 1;
     }
 
-    entries.sort_by_key(|entry| Reverse(entry.weight));
+    sort::by_key(entries, |entry| Reverse(entry.weight));
 }
 
 #[cfg(test)]

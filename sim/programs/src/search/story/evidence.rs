@@ -15,7 +15,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sim_engine::story::timeline::item::{Item, Kind, Source, State, during, is_further_segment};
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Source, State, during, is_further_segment},
+    util::sort,
+};
 
 use super::{
     interruptions::{self, interruptions},
@@ -228,7 +231,7 @@ impl Evidence<'_> {
         for (index, item) in self.items.iter().enumerate() {
             if item.source == Source::Disk {
                 for reaction in [Source::Log, Source::File] {
-                    let names: BTreeSet<&str> = file_names(&item.label).collect();
+                    let names: BTreeSet<&str> = sort::set(file_names(&item.label));
                     unmentioned.insert((item.actor(), reaction), names);
                 }
             } else if let Some(names) = unmentioned.get_mut(&(item.actor(), item.source)) {

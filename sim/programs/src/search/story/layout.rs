@@ -7,7 +7,7 @@ use sim_engine::{
         selector::{Layout, Row, Story},
     },
     util::{
-        readable,
+        readable, sort,
         text::{TIED, count, ms, truncated_to, wrapped},
     },
 };
@@ -94,7 +94,7 @@ impl Writer<'_> {
             points.push((&entry.item.start, entry));
             points.extend(entry.completion().map(|end| (end, entry)));
         }
-        points.sort_by_key(|(point, _)| point.order);
+        sort::by_key(&mut points, |(point, _)| point.order);
 
         let mut rows = Vec::new();
         for points in points.chunk_by(|(_, one), (_, next)| std::ptr::eq(*one, *next)) {

@@ -5,7 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use sim_engine::story::timeline::item::{Item, Kind, Source, State, during, is_further_segment};
+use sim_engine::{
+    story::timeline::item::{Item, Kind, Source, State, during, is_further_segment},
+    util::sort,
+};
 
 /// The number of messages before an operation's last one in which rivals are sought. Each costs a search for its reply.
 const MAX_CANDIDATES: usize = 200;
@@ -62,7 +65,7 @@ impl<'a> Overlap<'a> {
 
         // The rarest word that a rival shares with both requests is the likeliest to be their key.
         let names = |exchange: &Exchange, word: &str| items[exchange.request].has_word(word);
-        let own_words: BTreeSet<&str> = items[second.request].words().collect();
+        let own_words: BTreeSet<&str> = sort::set(items[second.request].words());
         let shared = own_words
             .into_iter()
             .filter(|word| names(&first, word) && rivals.iter().any(|rival| names(rival, word)));

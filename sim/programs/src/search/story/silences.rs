@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use sim_engine::{
     story::timeline::item::{Item, Kind, Point, Source, State},
-    util::text::length,
+    util::{sort, text::length},
 };
 
 /// The time for which the final audit must have waited, and two nodes must have been silent, in microseconds.
@@ -34,7 +34,7 @@ pub(super) fn add_silences(items: &mut Vec<Item>) {
     };
     let mut silent: Vec<usize> =
         last_exchanges(items).filter(is_silent).map(|exchange| exchange.last).collect();
-    silent.sort_unstable();
+    sort::ascending(&mut silent);
 
     for &last in silent.iter().rev().take(MAX_SILENCES) {
         let silence = silence_after(&items[last], end_us);

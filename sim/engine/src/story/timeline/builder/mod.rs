@@ -27,7 +27,7 @@ use crate::{
         narrator::{HasNarrator, Message, Narrator as _},
         operation::{Caller, response},
     },
-    util::text::length,
+    util::{sort, text::length},
 };
 
 /// A message that was sent.
@@ -111,7 +111,7 @@ pub(super) fn program_items<S: HasNarrator>(
     builder.mark_quoted_operations();
 
     let mut items = builder.finish();
-    items.sort_by_key(|item| item.start.order);
+    sort::by_key(&mut items, |item| item.start.order);
     if let Some(selector) = S::selector(scenario) {
         selector.add_findings(&mut items);
     }

@@ -20,7 +20,7 @@ use crate::{
         timeline::item::{Kind, Relevance, Source, State},
     },
     util::{
-        readable,
+        readable, sort,
         text::{count, nodes},
     },
     world::{DISK, FILE},
@@ -217,7 +217,7 @@ impl<'a, S: HasNarrator> Builder<'a, S> {
             return;
         };
         let words = violation.what.split(|letter: char| !letter.is_alphanumeric());
-        let numbers: BTreeSet<u64> = words.filter_map(|word| word.parse().ok()).collect();
+        let numbers: BTreeSet<u64> = sort::set(words.filter_map(|word| word.parse().ok()));
 
         let is_quoted = |at_us: u64| at_us >= MIN_QUOTED_US && numbers.contains(&at_us);
         let mut quoted: Vec<usize> = self.operations.values().copied().collect();

@@ -6,6 +6,7 @@ use rustc_hash::FxHashMap;
 
 use crate::{
     record::history::RecordedOperation,
+    util::sort,
     workload::{
         anomaly::Anomaly,
         transactions::{
@@ -56,7 +57,7 @@ impl<'a> Accesses<'a> {
             accesses.add_reads(reader, &index)?;
         }
 
-        accesses.reads.sort_by_key(|read| (read.reader, read.version.key));
+        sort::by_key(&mut accesses.reads, |read| (read.reader, read.version.key));
         Ok(accesses)
     }
 

@@ -6,14 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::accesses::{Accesses, Read};
-use crate::workload::{
-    anomaly::Anomaly,
-    transactions::{
-        graph::{Edge, Graph, Kind},
-        reads::LOST_UPDATE,
-        versions::Version,
+use crate::{
+    util::sort,
+    workload::{
+        anomaly::Anomaly,
+        transactions::{
+            graph::{Edge, Graph, Kind},
+            reads::LOST_UPDATE,
+            versions::Version,
+        },
+        validation::acknowledged,
     },
-    validation::acknowledged,
 };
 
 /// A committed write whose transaction is not known to have read the key.
@@ -46,7 +49,7 @@ impl<'a> VersionOrder<'a> {
             is_committed[writes[id].writer] = true;
         }
 
-        let informed = BTreeSet::from_iter(successors.values());
+        let informed = sort::set(successors.values());
         let mut blind_writes = BTreeMap::<_, Vec<_>>::new();
         for (&(writer, key), &id) in last_writes {
             if is_committed[writer] && !informed.contains(&id) {
@@ -58,7 +61,7 @@ impl<'a> VersionOrder<'a> {
             }
         }
         for writes in blind_writes.values_mut() {
-            writes.sort_by_key(|write| write.invoked);
+            sort::by_key(writes, |write| write.invoked);
         }
 
         let readers = reads.iter().map(|read| (read.version, read.reader)).collect();
@@ -134,7 +137,7 @@ impl<'a> VersionOrder<'a> {
         let is_unordered =
             |id: &usize| self.blind_writes.get(&writes[*id].key).is_some_and(|it| it.len() > 1);
 
-        let writers = BTreeSet::from_iter(seen().map(|id| writes[id].writer));
+        let writers = sort::set(seen().map(|id| writes[id].writer));
         for id in seen().filter(is_unordered) {
             for &writer in writers
                 .iter()
