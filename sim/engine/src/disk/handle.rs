@@ -8,7 +8,7 @@ use super::{
     names::FileId,
     state::State,
 };
-use crate::util::random::Random;
+use crate::util::{random::Random, sort};
 
 /// The sector size of most disks.
 const DEFAULT_SECTOR_BYTES: usize = 512;
@@ -297,7 +297,7 @@ impl Disk {
         let to_entry = |(name, id): (&String, &FileId)| {
             (name.clone(), state.files[id].content.cache().to_vec())
         };
-        state.names.current().iter().map(to_entry).collect()
+        sort::map(state.names.current().iter().map(to_entry))
     }
 
     /// Returns the durable contents of all files by name: the state after a power failure that loses all unsynced data.
@@ -306,7 +306,7 @@ impl Disk {
         let to_entry = |(name, id): (&String, &FileId)| {
             (name.clone(), state.files[id].content.platter().to_vec())
         };
-        state.names.durable().iter().map(to_entry).collect()
+        sort::map(state.names.durable().iter().map(to_entry))
     }
 
     /// Returns whether the contents and the name of every file are durable.

@@ -5,7 +5,7 @@ use std::{
     io,
 };
 
-use crate::util::random::Random;
+use crate::util::{random::Random, sort};
 
 /// A file's identity, independent of its name, like an inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,7 +119,7 @@ impl Names {
 
     /// Returns the directories that those operations concern.
     pub(super) fn unsynced_directories(&self) -> BTreeSet<FileId> {
-        self.changes.iter().flat_map(|unsynced| unsynced.directories).flatten().collect()
+        sort::set(self.changes.iter().flat_map(|unsynced| unsynced.directories).flatten())
     }
 
     /// Describes the operations that are not durable, oldest first.

@@ -13,6 +13,7 @@ use super::{
     names::{FileId, Names},
     quota::Quota,
 };
+use crate::util::sort;
 
 /// A file's contents, and the reference count of its open handles.
 #[derive(Debug)]
@@ -88,7 +89,7 @@ impl State {
             )
         });
         let mut copy = Self {
-            files: files.collect(),
+            files: sort::map(files),
             names: self.names.clone(),
             damage: self.damage.clone(),
             ..*self

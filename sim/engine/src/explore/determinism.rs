@@ -4,7 +4,7 @@ use crate::{
     check::violation::Violation,
     events::log::{detail_this_thread, first_difference},
     run::{CONFIGURATION, Verdict, property::HasProperties},
-    util::sort,
+    util::{fresh_thread, sort},
 };
 
 /// The property that is violated if two runs of one seed differ.
@@ -56,7 +56,7 @@ pub fn recheck<S: HasProperties>(
             let verdict = rerun(keep_text);
             Rerun { hash: verdict.hash, violation: verdict.violation, text: verdict.text }
         };
-        std::thread::scope(|scope| scope.spawn(essentials).join()).unwrap_or_default()
+        fresh_thread::run(essentials).unwrap_or_default()
     };
 
     // A run without a verdict need not repeat: the host decides at which instant a program exceeds its memory.

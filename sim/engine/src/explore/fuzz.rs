@@ -22,6 +22,7 @@ use crate::{
     },
     run::{Verdict, property::HasProperties},
     util::{
+        fresh_thread,
         panics::{add_panic_location, quiet_this_thread},
         random::Random,
     },
@@ -217,7 +218,7 @@ pub fn check<S: HasProperties>(
     };
 
     // A fresh thread, so that the run does not depend on earlier ones.
-    let ran = std::thread::scope(|scope| scope.spawn(first).join());
+    let ran = fresh_thread::run(first);
     let (hash, violation) = ran.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
 
     let is_sampled =

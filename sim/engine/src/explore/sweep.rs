@@ -27,6 +27,7 @@ use crate::{
     run::{Verdict, property::HasProperties},
     util::{
         conclusion::Conclusion,
+        fresh_thread,
         interrupt::{self, Signal},
         panics::describe_panic,
         sort,
@@ -278,7 +279,7 @@ impl<S: HasProperties> Sweeper<'_, S> {
         run: SeedRun<'_, S>,
     ) -> std::io::Result<(RunSummary, Duration)> {
         let job = || run_seed(self.config, seed, run, self.control.reruns);
-        let joined = std::thread::scope(|scope| scope.spawn(job).join());
+        let joined = fresh_thread::run(job);
 
         // Such a panic has happened outside the run, for example while dropping its verdict.
         joined.unwrap_or_else(|panic| Ok((RunSummary::of(panicked::<S>(&*panic)), Duration::ZERO)))

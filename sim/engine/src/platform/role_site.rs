@@ -8,6 +8,7 @@ use super::topology::Topology;
 use crate::{
     input::plan::CodeSite,
     record::tally::{SITE, Tally},
+    util::sort,
     world::site_state::{Occasion, Pass, PassRecord},
 };
 
@@ -68,7 +69,7 @@ pub fn record_wakes(wakes: &BTreeMap<Occasion, u64>, tally: &mut Tally) {
 }
 
 pub fn wakes(tally: &Tally) -> BTreeMap<Occasion, u64> {
-    read(WAKE_US, tally).collect()
+    sort::map(read(WAKE_US, tally))
 }
 
 fn add(prefix: &str, key: impl Serialize, value: u64, tally: &mut Tally) {

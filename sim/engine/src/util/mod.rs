@@ -5,6 +5,7 @@ pub mod ambient;
 pub mod conclusion;
 pub mod directory;
 pub mod duration;
+pub mod fresh_thread;
 pub mod interrupt;
 pub mod junit;
 pub mod markup;

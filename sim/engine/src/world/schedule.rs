@@ -5,13 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::input::network::{Fate, Sent};
+use crate::{
+    input::network::{Fate, Sent},
+    util::sort,
+};
 
 /// Fates by sender, receiver and sequence number.
 type Fates = BTreeMap<(u32, u32, u64), Fate>;
 
 pub(super) fn indexed(all: &[Sent]) -> Fates {
-    all.iter().map(|sent| ((sent.from, sent.to, sent.after), sent.fate)).collect()
+    sort::map(all.iter().map(|sent| ((sent.from, sent.to, sent.after), sent.fate)))
 }
 
 /// The state of replaying or recording a schedule.

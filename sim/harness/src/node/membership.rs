@@ -91,8 +91,8 @@ impl Membership {
     /// Creates the initial state. A run that keeps nodes cut off after healing has no budget for losing others.
     pub(crate) fn new(roles: &[RoleOptions], topology: &Topology, may_lose_nodes: bool) -> Self {
         let state_of = |(index, role): (usize, &RoleOptions)| RoleState {
-            members: topology.initial(index).collect(),
-            spares: topology.spares(index).collect(),
+            members: sort::set(topology.initial(index)),
+            spares: sort::set(topology.spares(index)),
             min_members: role.on_remove.as_ref().map(|_| *role.sizes.start() as usize),
             wipes_left: if may_lose_nodes { role.wipes } else { 0 },
             failures_left: if may_lose_nodes { role.permanent_failures } else { 0 },

@@ -17,7 +17,7 @@ use sim_engine::{
     record::tally::Tally,
     run::Verdict,
     util::{
-        ambient,
+        ambient, fresh_thread,
         panics::{is_quiet, quiet_this_thread},
     },
 };
@@ -143,6 +143,6 @@ pub(super) fn run_isolated(
         PortableVerdict::of(run())
     };
 
-    let result = std::thread::scope(|scope| scope.spawn(isolated).join());
+    let result = fresh_thread::run(isolated);
     result.unwrap_or_else(|panic| resume_unwind(panic)).restore()
 }

@@ -6,6 +6,7 @@ mod failed_runs;
 mod isolation;
 
 use std::{
+    any::Any,
     path::Path,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
@@ -56,6 +57,9 @@ use crate::{
 
 /// The environment variable with which every cached run is compared with its cold start.
 const CHECK_CACHE_VARIABLE: &str = "HARNESS_CHECK_CACHE";
+
+type AnyResult = Box<dyn Any + Send>;
+type Job = dyn Fn(&Runner) -> Result<AnyResult, Box<Failure>> + Send + Sync;
 
 /// What is needed to repeat a run that hangs.
 pub(crate) struct Origin {
@@ -117,7 +121,17 @@ impl Runner {
         output: &Output,
         job: impl Fn(&Self) -> Result<R, Box<Failure>> + Send + Sync + 'static,
     ) -> Result<R, Box<Failure>> {
-        let job = Arc::new(job);
+        let boxed = move |runner: &Self| Ok(Box::new(job(runner)?) as AnyResult);
+        let result = Self::guard_boxed(checks, output, Arc::new(boxed))?;
+        Ok(*result.downcast().expect("the job returns this type"))
+    }
+
+    /// The compiler would copy the watchdog and its thread for each type of job.
+    fn guard_boxed(
+        checks: &Checks,
+        output: &Output,
+        job: Arc<Job>,
+    ) -> Result<AnyResult, Box<Failure>> {
         let attempt = |skips_destructors| {
             let job = job.clone();
             Watchdog::guard(checks.step_timeout, move |watchdog| {

@@ -20,6 +20,7 @@ use sim_engine::{
         scenario::validation::{Validation, within},
     },
     util::{
+        fresh_thread,
         panics::{catch_quietly, quiet_this_thread},
         text::count,
     },
@@ -285,7 +286,7 @@ impl Simulation {
         };
 
         // A fresh thread, as in the sweep.
-        let found = std::thread::scope(|scope| scope.spawn(find).join());
+        let found = fresh_thread::run(find);
         found.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 

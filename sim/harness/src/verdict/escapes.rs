@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sim_engine::{
     check::violation::Violation,
     record::tally::Tally,
-    util::{ambient::Escape, thread_io::ThreadIo},
+    util::{ambient::Escape, sort, thread_io::ThreadIo},
 };
 
 use crate::node::link::FinalGap;
@@ -84,7 +84,7 @@ pub(crate) fn final_doubt(tally: &Tally) -> Option<&str> {
 }
 
 pub(crate) fn final_gaps(tally: &Tally) -> BTreeSet<&str> {
-    tally.checks().filter_map(|(name, _)| name.strip_prefix(FINAL_GAP)).collect()
+    sort::set(tally.checks().filter_map(|(name, _)| name.strip_prefix(FINAL_GAP)))
 }
 
 /// Describes what the nodes of a sweep without hooks have done, or may have done, outside the simulation.

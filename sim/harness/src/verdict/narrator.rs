@@ -13,6 +13,7 @@ use sim_engine::{
         narrator::{self, HasNarrator, Narrator},
         timeline::selector::Selector,
     },
+    util::sort,
 };
 
 use super::properties::SCRIPT;
@@ -86,7 +87,7 @@ impl Narrator<Adapter> for NodeNarrator {
             segments: BTreeSet::new(),
             style: cluster.checks.run_settings().story_style,
             wording: cluster.checks.wording(),
-            errors: errors.collect(),
+            errors: sort::map(errors),
         }
     }
 

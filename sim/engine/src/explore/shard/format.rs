@@ -18,7 +18,7 @@ use crate::{
     },
     input::date::Date,
     record::tally::{Tally, Topic},
-    util::text::intern,
+    util::{sort, text::intern},
 };
 
 /// The version of a shard that has ended by itself, and that of one with a [`Remainder`].
@@ -162,7 +162,7 @@ impl Contents {
     pub(super) fn new(header: Header, swept: &SweepResult) -> Self {
         let owned = |(name, count): (&str, u64)| (name.to_string(), count);
         let topic =
-            |(name, topic): (&str, _)| (name.into(), swept.tally.of(topic).map(owned).collect());
+            |(name, topic): (&str, _)| (name.into(), sort::map(swept.tally.of(topic).map(owned)));
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
 
         Self {
@@ -170,7 +170,7 @@ impl Contents {
             seeds_run: swept.seeds,
             failed: swept.failed.iter().map(Failure::new).collect(),
             counters: TOPICS.map(topic).into(),
-            checks: swept.tally.checks().map(owned).collect(),
+            checks: sort::map(swept.tally.checks().map(owned)),
             events: swept.events,
             log_hash: swept.hash,
             simulated_us: swept.simulated_us,

@@ -16,7 +16,7 @@ use crate::{
     input::plan::Plan,
     interface::system::PlanOf,
     run::{EXIT, Verdict, property::HasProperties},
-    util::{interrupt, panics::panic_location},
+    util::{fresh_thread, interrupt, panics::panic_location},
     world::INVARIANT,
 };
 
@@ -190,7 +190,7 @@ where
 
             // Use a fresh thread, so that a run cannot depend on the runs before it.
             let run = || caught(|| (self.run)(&scenario, false)).violation;
-            let violation = std::thread::scope(|scope| scope.spawn(run).join()).ok().flatten();
+            let violation = fresh_thread::run(run).ok().flatten();
             let violation = violation.filter(|it| is_same_failure(&self.best.violation, it));
 
             if let Some(mut passed) = self.passed().filter(|_| violation.is_none()) {

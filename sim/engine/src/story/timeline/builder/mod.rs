@@ -137,7 +137,7 @@ fn with_events<'a, S: HasNarrator>(
         items: Vec::new(),
         now: EventPosition { order: 0, at: 0 },
         flights: BTreeMap::new(),
-        necessary: necessary.collect(),
+        necessary: sort::set(necessary),
         operations: BTreeMap::new(),
         faults: ActiveFaults::new(&scenario.faults),
         fault_us: None,

@@ -64,7 +64,7 @@ impl<'a> VersionOrder<'a> {
             sort::by_key(writes, |write| write.invoked);
         }
 
-        let readers = reads.iter().map(|read| (read.version, read.reader)).collect();
+        let readers = sort::set(reads.iter().map(|read| (read.version, read.reader)));
         Ok(Self { accesses, successors, readers, blind_writes })
     }
 
