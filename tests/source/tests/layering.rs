@@ -85,7 +85,11 @@ const LAYERS: [(&str, &str, &str); 15] = [
         "kernel",
         "sdk_messages < clock credentials entropy pending readiness recorder < channel fs < ipc memory net < file < descriptors notice socket < threads < state < routines",
     ),
-    ("sim/linux/src", "races", "stalls < explanation tasks watch < state < holds < stalling < places"),
+    (
+        "sim/linux/src",
+        "races",
+        "stalls < explanation tasks watch < state < holds < stalling < places",
+    ),
     ("sim/linux/src", "syscalls", "handlers row < table < dispatch"),
 ];
 /// The packages of the workspace.

@@ -29,6 +29,7 @@ const ASYNC: &str = "--locked --manifest-path sim/examples/async/Cargo.toml --ta
                      --config target.'cfg(all())'.rustflags=['--cfg','tokio_unstable','--cfg','madsim'] \
                      --config profile.dev.package.'*'.opt-level=0 \
                      --config profile.dev.package.harness.opt-level=1 \
+                     --config profile.dev.package.sim-engine.opt-level=1 \
                      --config profile.dev.package.tokio.opt-level=1";
 
 /// The README's fuzz command, for five seconds. New inputs go to the first corpus, so the stored one stays as it is.
@@ -236,7 +237,7 @@ fn long_tier() -> Vec<Step> {
     let third_party = format!(
         "{OPTIMIZED} --test servers --test programs -- --ignored long_ --skip found_bugs:: --skip ::long_runner_"
     );
-    let package = "package --quiet --allow-dirty -p harness -p hooks -p programs -p sim-flaky -p sim-history -p sim-image -p sim-linux";
+    let package = "package --quiet --allow-dirty -p harness -p hooks -p programs -p sim-engine -p sim-flaky -p sim-history -p sim-image -p sim-linux";
 
     vec![
         simulation_tests("sweep-levels", &SWEEP_TESTS.join(" "))
