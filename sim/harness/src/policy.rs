@@ -37,6 +37,7 @@ pub mod runs {
                 START_UP_US,
                 probe::{LATENCY_US, RECOVERY_US},
             },
+            long_probe::LongProbe,
         },
         sim::{
             policy::interface::combine,

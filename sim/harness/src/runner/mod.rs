@@ -4,6 +4,7 @@ mod caches;
 pub(crate) mod director;
 mod failed_runs;
 mod isolation;
+pub(crate) mod long_probe;
 
 use std::{
     any::Any,
@@ -28,15 +29,15 @@ use sim_engine::{
         prefix_cache::{CacheAccess, CacheScope},
         role_site::{RECORDED_US, RoleSite},
     },
-    record::{
-        omission::Omission,
-        tally::{Tally, Topic},
-    },
+    record::{omission::Omission, tally::Topic},
     run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
     util::{interrupt, names::with_node_names, panics::quiet_this_thread},
 };
 
-use self::{caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated};
+use self::{
+    caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated,
+    long_probe::LongProbe,
+};
 use crate::{
     generate::role_plans::fit_to_roles,
     node::{
@@ -81,8 +82,8 @@ pub struct Runner {
     pub caches: Caches,
     /// The report of a sweep's first run, for its page.
     pub sample_report: OnceLock<String>,
-    /// The counters of the long probe, or its plan if it has failed. The first seed that needs them runs it.
-    pub long_probe: OnceLock<Result<Tally, Box<Plan>>>,
+    /// The long probe, or its plan if it has failed. The first seed that needs it runs it.
+    pub long_probe: OnceLock<Result<LongProbe, Box<Plan>>>,
     /// Whether SIGINT or SIGTERM cancels its runs.
     is_cancellable: AtomicBool,
 }

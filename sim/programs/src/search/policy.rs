@@ -15,8 +15,8 @@ use harness::{
         plans::Plan,
         reports::{Gap, NOT_CHECKED, Progress, drift, write},
         runs::{
-            AGED_RUN, AIMED_RUN, Adapter, FURTHER_SINGLE_FAULT_RUN, Runner, SINGLE_FAULT_RUN,
-            combine,
+            AGED_RUN, AIMED_RUN, Adapter, FURTHER_SINGLE_FAULT_RUN, LongProbe, Runner,
+            SINGLE_FAULT_RUN, combine,
         },
     },
 };
@@ -46,7 +46,7 @@ use sim_engine::{
 
 use super::{
     coverage,
-    generate::{BACKLOG, ProgramSettings, SingleFault, is_aged_seed},
+    generate::{ProgramSettings, SingleFault, is_aged_seed},
     rehearsal,
     retries::Retries,
     screen::StackScreen,
@@ -296,8 +296,8 @@ impl<'a> ProgramPolicy<'a> {
         }
     }
 
-    /// Runs the long probe, and returns its counters, or the plan that fails.
-    fn run_long_probe(&self, runner: &Runner) -> Result<Tally, Box<Plan>> {
+    /// Runs the long probe, and returns its result, or the plan that fails.
+    fn run_long_probe(&self, runner: &Runner) -> Result<LongProbe, Box<Plan>> {
         quiet_this_thread();
         let plan = |drains| self.settings.long_probe(drains, &self.sim.checks);
         let run = |drains| {
@@ -307,19 +307,20 @@ impl<'a> ProgramPolicy<'a> {
         };
 
         let first = run(false);
-        let Some(Violation { property, .. }) = first.violation else { return Ok(first.tally) };
+        let Some(Violation { property, .. }) = first.violation else {
+            return Ok(LongProbe { tally: first.tally, delayed_property: None });
+        };
         // No backlog excuses these.
         if [EXIT, LINEARIZABILITY].contains(&property) {
             return Err(plan(false).into());
         }
 
         // A test's checks allow for the requests of an ordinary run, so their time may be too short for the bulk.
-        let mut drained = run(true);
+        let drained = run(true);
         if drained.violation.is_some() {
             return Err(plan(true).into());
         }
-        drained.tally.add_checks(format!("{BACKLOG}{property}"), 1);
-        Ok(drained.tally)
+        Ok(LongProbe { tally: drained.tally, delayed_property: Some(property) })
     }
 
     /// Generates the aged run of a seed, if the cluster has periodic work. If the long probe fails, that is the run.

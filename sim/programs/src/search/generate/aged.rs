@@ -6,11 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use harness::policy::plans::{Checks, Plan, SYNC_US, aimed_seed};
+use harness::policy::{
+    plans::{Checks, Plan, SYNC_US, aimed_seed},
+    runs::LongProbe,
+};
 use sim_engine::{
     input::{fault_table::FaultName, plan::CodeSite},
     platform::role_site::{RECORDED_US, RoleSite},
-    record::tally::{Tally, Topic},
+    record::tally::Topic,
     util::{random::Random, sort, text::count},
     world::site_state::Occasion,
 };
@@ -26,10 +29,6 @@ use super::{
     shape::{MIN_ROUND_US, Opening, Shape},
     style::{Load, Stalled, Style},
 };
-
-/// The prefix of a check of the long probe. The property that has held only with time for a backlog follows. The bulk would make
-/// that fail in any run.
-pub(crate) const BACKLOG: &str = "backlog: ";
 
 /// The number of an aged run among those of its seed. It is above the maximum number of aimed runs.
 const AGED_ROUND: u32 = 1_024;
@@ -82,14 +81,9 @@ impl Onset {
     }
 }
 
-/// Returns the property that the long probe has violated because of a backlog, if any.
-fn backlog(probed: &Tally) -> Option<&str> {
-    probed.checks().find_map(|(name, _)| name.strip_prefix(BACKLOG))
-}
-
 /// Returns the time before which the work of the long probe gets aged runs, in microseconds.
-fn greatest_age_us(probed: &Tally, life: &Life) -> u64 {
-    if backlog(probed).is_some() { life.idle_us.end } else { life.end_us }
+fn greatest_age_us(probed: &LongProbe, life: &Life) -> u64 {
+    if probed.delayed_property.is_some() { life.idle_us.end } else { life.end_us }
 }
 
 /// Returns whether a seed has an aged run, in a test that has any.
@@ -115,9 +109,10 @@ impl ProgramSettings {
     }
 
     /// Describes the periodic work that comes too late for the aged runs, from the counters of the long probe.
-    pub(crate) fn describe_age_limit(&self, probed: &Tally, checks: &Checks) -> String {
+    pub(crate) fn describe_age_limit(&self, probed: &LongProbe, checks: &Checks) -> String {
         let life = self.life(&self.cluster(LIFE_SEED, checks));
-        let end_us = greatest_age_us(probed, &life).min(probed.count(Topic::Event, RECORDED_US));
+        let end_us =
+            greatest_age_us(probed, &life).min(probed.tally.count(Topic::Event, RECORDED_US));
         let writes = life.writes.iter().filter(|write| write.after_us < end_us).count();
 
         let limit = format!(
@@ -125,7 +120,7 @@ impl ProgramSettings {
             end_us / 1_000_000,
             count(writes as u64, "write")
         );
-        let Some(property) = backlog(probed) else { return limit };
+        let Some(property) = probed.delayed_property else { return limit };
         let bulk = count(life.writes.len() as u64, "write");
         format!("{limit} (after {bulk}, `{property}` holds only with more time)")
     }
@@ -149,7 +144,7 @@ impl ProgramSettings {
     }
 
     /// Generates a seed's aged run from the counters of the long probe, unless that has shown no onset.
-    pub(crate) fn aged_plan(&self, seed: u64, probed: &Tally, checks: &Checks) -> Option<Plan> {
+    pub(crate) fn aged_plan(&self, seed: u64, probed: &LongProbe, checks: &Checks) -> Option<Plan> {
         let position = seed / AGED_SEED_INTERVAL;
         let run_seed = aimed_seed(position, AGED_ROUND);
         let random = &mut Random::new(run_seed, "aged");
@@ -198,14 +193,14 @@ impl ProgramSettings {
     }
 
     /// Divides the sites that a young cluster does not pass under load into onsets.
-    fn onsets(&self, probed: &Tally, life: &Life) -> Vec<Onset> {
+    fn onsets(&self, probed: &LongProbe, life: &Life) -> Vec<Onset> {
         let end_us = greatest_age_us(probed, life);
         let is_late = |(site, first_us): &(RoleSite, u64)| {
             (life.idle_us.start..end_us).contains(first_us)
                 && site.occasion == Occasion::Load
                 && !self.steering.sites.contains(site)
         };
-        let mut times = Vec::from_iter(RoleSite::times(probed).filter(is_late));
+        let mut times = Vec::from_iter(RoleSite::times(&probed.tally).filter(is_late));
         sort::by_key(&mut times, |(_, first_us)| *first_us);
 
         let mut onsets: Vec<Onset> = Vec::new();

@@ -45,7 +45,7 @@ use sim_engine::{
 };
 
 pub(crate) use self::{
-    aged::{BACKLOG, FIRST_AGED_SEED, is_aged_seed},
+    aged::{FIRST_AGED_SEED, is_aged_seed},
     settings::ProgramSettings,
     single_faults::SingleFault,
 };
