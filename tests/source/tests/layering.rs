@@ -34,7 +34,7 @@ const KV_MODULES: [(&str, &[&str]); 13] = [
     ("cli", &["core", "journal", "node", "resp", "log", "secrets", "tls", "server", "client"]),
 ];
 /// The layers inside a directory, from the bottom up. An entry may import only from earlier layers, which `<` separates.
-const LAYERS: [(&str, &str, &str); 15] = [
+const LAYERS: [(&str, &str, &str); 16] = [
     (
         "kv/src",
         "core",
