@@ -13,9 +13,7 @@ use serde::{Deserialize, Serialize};
 use sim_linux::supervision::stall::{Aim, Delay, DelayKind, Moments, Stall, Stalling};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::calendar::{
-    DAY, {self},
-};
+use super::calendar::{self, DAY};
 use crate::{
     exec::runner::interface::{Selection, Tests},
     test_id::TestId,

@@ -2,9 +2,7 @@
 
 use std::{
     cell::RefCell,
-    io::{
-        Read, {self},
-    },
+    io::{self, Read},
     rc::Rc,
 };
 

@@ -12,9 +12,7 @@ use sim_linux::supervision::stall::{Aim, DelayKind, Stalling};
 
 use super::{families::Families, members::Member};
 use crate::{
-    calendar::{
-        ZONE, {self},
-    },
+    calendar::{self, ZONE},
     exec::{
         runner::interface::{Order, Selection, Tests},
         schedule::UNTRACED_INTERVAL,

@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{
-        ErrorKind, Write as _, {self},
-    },
+    io::{self, ErrorKind, Write as _},
     time::Instant,
 };
 

@@ -4,9 +4,7 @@ use std::{ops::RangeInclusive, time::Instant};
 
 use harness::{
     Conclusion, Date,
-    interrupt::{
-        Signal, {self},
-    },
+    interrupt::{self, Signal},
     low_level::text::count,
 };
 use sim_linux::supervision::Event;

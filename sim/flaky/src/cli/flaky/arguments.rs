@@ -16,9 +16,7 @@ use crate::{
         machine::{Machine, delay, duration},
     },
     exec::target::Target,
-    options::{
-        CAUSES, DEFAULT_DIRECTORY, Options, {self},
-    },
+    options::{self, CAUSES, DEFAULT_DIRECTORY, Options},
     pool::job_count,
 };
 

@@ -2,9 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    io::{
-        Write as _, {self},
-    },
+    io::{self, Write as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::OnceLock,

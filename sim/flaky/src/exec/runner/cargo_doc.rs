@@ -10,9 +10,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    io::{
-        Read as _, Seek as _, {self},
-    },
+    io::{self, Read as _, Seek as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -22,9 +20,7 @@ use console::strip_ansi_codes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    driver::{
-        DriverCall, OutputForm, Table, line_of_doc_test, {self},
-    },
+    driver::{self, DriverCall, OutputForm, Table, line_of_doc_test},
     hook::{Call, Mode, RUNNER_VARIABLES, Recording},
     interface::{BuiltProgram, Invocation, Remarks, TestProgram},
     libtest,

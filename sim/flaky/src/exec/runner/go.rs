@@ -10,9 +10,7 @@ use std::{
 
 use super::{
     go_image,
-    go_output::{
-        Package, {self},
-    },
+    go_output::{self, Package},
     go_testing,
     hook::{Mode, Recording},
     interface::{

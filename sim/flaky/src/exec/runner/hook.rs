@@ -5,9 +5,7 @@
 
 use std::{
     env,
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
     process,
@@ -15,9 +13,7 @@ use std::{
 
 use sim_image::host::{
     aliases::KEPT_PROGRAMS,
-    cache::{
-        EntryKind, {self},
-    },
+    cache::{self, EntryKind},
 };
 use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;

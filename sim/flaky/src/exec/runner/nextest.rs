@@ -20,9 +20,7 @@ use sim_image::host::executable::Executable;
 use super::{
     cargo::subcommand,
     cargo_target::uses_libtest,
-    driver::{
-        DriverCall, OutputForm, Table, {self},
-    },
+    driver::{self, DriverCall, OutputForm, Table},
     flags::without_flags,
     hook::{Mode, RUNNER_VARIABLES, Recording},
     interface::{

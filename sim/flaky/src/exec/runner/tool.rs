@@ -1,9 +1,7 @@
 //! The common parts of the runners whose tools build the tests on the host, before any seed.
 
 use std::{
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     io,
     path::Path,
     process::{Command, Output, Stdio},

@@ -6,9 +6,7 @@
 use serde_json::json;
 use sim_linux::supervision::watch::SUPPORT_DIRECTORY;
 
-use super::common::{
-    plug_in, {self},
-};
+use super::common::{self, plug_in};
 use crate::exec::runner::{
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests},
     report::Mention,

@@ -4,9 +4,7 @@ use std::thread;
 
 use serde_json::json;
 
-use super::common::{
-    Unwanted, has_option, plug_in, start_of, {self},
-};
+use super::common::{self, Unwanted, has_option, plug_in, start_of};
 use crate::exec::runner::{
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection, Tests},
     report::Mention,

@@ -2,9 +2,7 @@
 //!
 //! Every run loads all files, since any of them may declare hooks for all tests. Its parallel mode is turned off.
 
-use super::common::{
-    Unwanted, plug_in, start_of, {self},
-};
+use super::common::{self, Unwanted, plug_in, start_of};
 use crate::exec::runner::{
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection, number_of},
     report::Mention,

@@ -10,9 +10,7 @@
 //! the suites first. It ignores their exit codes, since their tests have verdicts of their own.
 
 use std::{
-    io::{
-        Read, Seek, SeekFrom, {self},
-    },
+    io::{self, Read, Seek, SeekFrom},
     path::Path,
     process::{Command, ExitStatus, Stdio},
 };

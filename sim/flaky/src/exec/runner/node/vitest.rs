@@ -1,8 +1,6 @@
 //! Vitest.
 
-use super::common::{
-    Unwanted, plug_in, start_of, {self},
-};
+use super::common::{self, Unwanted, plug_in, start_of};
 use crate::exec::runner::{
     interface::{Abilities, Instrumentation, Invocation, Runner, Selection},
     report::Mention,
