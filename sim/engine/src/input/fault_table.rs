@@ -69,15 +69,18 @@ impl FaultName {
         <Self as strum::VariantArray>::VARIANTS.split_at(Self::Clog as usize).0;
 
     /// Iterates over all types, in the order of the table.
+    #[doc(hidden)]
     pub fn all() -> impl Iterator<Item = Self> {
         <Self as strum::VariantArray>::VARIANTS.iter().copied()
     }
 
     /// Iterates over the types that are off by default.
+    #[doc(hidden)]
     pub fn optional() -> impl Iterator<Item = Self> {
         Self::all().filter(|fault| fault.row().default == ByDefault::Off)
     }
 
+    #[doc(hidden)]
     pub fn row(self) -> &'static Row {
         &ROWS[self as usize]
     }

@@ -8,6 +8,7 @@ pub const KILL: &str = "kill";
 
 impl FaultName {
     /// Returns the name that people read, which is that of the stories. Those of programs distinguish the kinds of crash.
+    #[doc(hidden)]
     pub fn title(self, style: StoryStyle) -> &'static str {
         match (self, style) {
             (Self::Storm, _) => "lossy network",
@@ -24,6 +25,7 @@ impl FaultName {
     }
 
     /// Returns whether a name from a test's options means this type. Each of its titles does too.
+    #[doc(hidden)]
     pub fn is_named(self, name: &str) -> bool {
         [self.name(), self.title(StoryStyle::Events), self.title(StoryStyle::Causes)]
             .iter()

@@ -27,6 +27,7 @@ impl<R> Outcome<R> {
     }
 
     /// Converts the result.
+    #[doc(hidden)]
     pub fn map<'a, T>(&'a self, convert: impl FnOnce(&'a R) -> T) -> Outcome<T> {
         match self {
             Outcome::Ok(answer) => Outcome::Ok(convert(answer)),

@@ -106,6 +106,7 @@ pub struct Failure {
 
 impl Failure {
     /// Creates a failure that has no run to show.
+    #[doc(hidden)]
     pub fn new(property: &'static str, message: impl Into<String>) -> Box<Self> {
         Violation::new(property, message).into()
     }

@@ -147,6 +147,7 @@ fn slow_tests() -> [Step; 5] {
             "unit-kv",
             "unit-harness",
             "unit-programs",
+            "unit-sim-engine",
             "unit-sim-flaky",
             "unit-sim-history",
             "unit-sim-image",

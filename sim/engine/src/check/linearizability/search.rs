@@ -57,6 +57,7 @@ impl Limits {
         Self { steps, bytes }
     }
 
+    #[doc(hidden)]
     pub fn of_steps(steps: u64) -> Self {
         Self { steps, bytes: usize::MAX }
     }

@@ -132,6 +132,7 @@ impl OpenOptions {
 
 /// The counterpart of `std::fs::File`. Every operation fails once the process that opened it has crashed.
 pub struct File {
+    #[doc(hidden)]
     pub inode: Inode,
     options: OpenOptions,
     /// The offset and the lock, which the clones of a handle share.
