@@ -1,9 +1,10 @@
-//! Runs the plans of a node under the limits that stop a runaway.
+//! Runs the plans of a node under a watchdog.
 
 mod caches;
 pub(crate) mod director;
 mod failed_runs;
 mod isolation;
+mod limited_run;
 pub(crate) mod long_probe;
 
 use std::{
@@ -16,7 +17,6 @@ use std::{
 };
 
 use sim_engine::{
-    check::violation::Violation,
     events::log::detail_this_thread,
     explore::{
         determinism::{explain_for_programs, recheck},
@@ -25,17 +25,15 @@ use sim_engine::{
     input::scenario::Setup as _,
     platform::{
         exports::Collected,
-        limits::{LARGEST_MESSAGE, MAX_EFFECTS, TRAFFIC},
         prefix_cache::{CacheAccess, CacheScope},
-        role_site::{RECORDED_US, RoleSite},
     },
-    record::{omission::Omission, tally::Topic},
-    run::{RUNAWAY, Run, STEP_LIMIT, Verdict, pinned},
+    run::{RUNAWAY, STEP_LIMIT, Verdict, pinned},
     util::{interrupt, names::with_node_names, panics::quiet_this_thread},
 };
 
+pub(crate) use self::limited_run::cancellation;
 use self::{
-    caches::Caches, director::Director, failed_runs::FailedRuns, isolation::run_isolated,
+    caches::Caches, failed_runs::FailedRuns, isolation::run_isolated, limited_run::run_limited,
     long_probe::LongProbe,
 };
 use crate::{
@@ -49,10 +47,10 @@ use crate::{
         watchdog::{Activity, FatalStep, Hung, Progress, Watchdog},
     },
     verdict::{
-        escapes::{NOT_CHECKED, count_final_gap},
+        escapes::NOT_CHECKED,
         explanations,
         failure::{Failure, Output, invalid},
-        futility, omissions, outcomes, role_faults,
+        futility,
     },
 };
 
@@ -262,7 +260,8 @@ impl Runner {
         let origin = Arc::new(Origin { plan, seed });
         let _registration = self.watchdog.watch(progress.clone(), origin.clone());
         let cpu_before = settings.is_costly.then(thread_cpu);
-        let mut verdict = caught(|| run_limited(&origin.plan, keep_text, futile, self));
+        let mut verdict =
+            caught(|| run_limited(&origin.plan, keep_text, futile, || self.is_cancelled()));
         if let Some(before) = cpu_before {
             origin.plan.cluster.checks.cpu_time.add_run(thread_cpu() - before);
         }
@@ -398,114 +397,4 @@ pub(crate) fn replay(plan: Plan, path: &Path, output: &Output) -> Result<String,
     let path = path.to_owned();
     let copy = output.clone();
     Runner::guard(&checks, output, move |runner| runner.replay(&plan, &path, &copy))
-}
-
-/// Returns the violation of a cancelled run. Nothing saves or shrinks one of this property.
-pub(crate) fn cancellation() -> Violation {
-    Violation::new(CONFIGURATION, "the run was interrupted")
-}
-
-/// Runs a plan, and fails it if its traffic or its pending events exceed their limits. `omitted` has its futile entries.
-fn run_limited(
-    plan: &Plan,
-    keep_text: bool,
-    mut omitted: Vec<Omission>,
-    runner: &Runner,
-) -> Verdict<Adapter> {
-    let checks = &plan.cluster.checks;
-    let nodes = u64::from(plan.cluster.nodes);
-    let max_pending = checks.scaled(MAX_EFFECTS + 100 * nodes * nodes);
-    let max_traffic = checks.scaled(checks.run_settings().max_traffic * nodes);
-
-    if let Some(status) = &checks.live_status {
-        status.begin_run();
-    }
-
-    let mut run = Run::of_plan(plan, keep_text);
-    run.world_mut().attach_volumes(plan.cluster.boot_seed.unwrap_or(plan.seed));
-    run.world_mut().bound_healed_latency();
-    let mut director = Director::new(plan, &mut run);
-    if !plan.cluster.images.is_empty() {
-        run.world_mut().fault_log.get_or_insert_default();
-    }
-    TRAFFIC.set(0);
-    LARGEST_MESSAGE.set(0);
-
-    // The first call starts the nodes, which may give commands at once.
-    run.next_at();
-    director.direct(&mut run);
-
-    let mut second = 0;
-    while let Some(at) = run.next_at() {
-        if checks.exports.as_ref().is_some_and(|exports| exports.stops_before(at)) {
-            break;
-        }
-
-        if runner.is_cancelled() {
-            run.fail(cancellation());
-            break;
-        }
-
-        // The limit on traffic applies to each simulated second.
-        if at / 1_000_000 != second {
-            second = at / 1_000_000;
-            TRAFFIC.set(0);
-        }
-
-        director.prepare(&mut run, at);
-        run.advance(at);
-        director.direct(&mut run);
-
-        let exceeded = if TRAFFIC.get() > max_traffic {
-            format!(
-                "the nodes sent more than {} MiB in a second; look for a message that grows, or a loop that sends without a pause",
-                max_traffic >> 20
-            )
-        } else if run.pending_events() as u64 > max_pending {
-            format!(
-                "more than {max_pending} messages and timers are pending; look for traffic that multiplies"
-            )
-        } else {
-            continue;
-        };
-        let option = checks.option("max_steps", "budget.steps");
-        run.fail(Violation::new(RUNAWAY, format!("{exceeded}, or raise `{option}`")));
-    }
-    if let Some(exports) = &checks.exports {
-        exports.end_run();
-    }
-
-    let failed_restarts = run.operator_mut().shared.link.failed_restarts.take();
-    let reached_limit = run.operator_mut().shared.link.reached_limit.take();
-    let errors = run.operator_mut().shared.link.errors.take();
-    let end_us = run.world_mut().at();
-    let sites = std::mem::take(&mut run.world_mut().sites);
-    let final_gaps = run.operator_mut().shared.link.final_gaps.take();
-    let fault_log = run.world_mut().fault_log.take();
-    omitted.append(&mut run.world_mut().omissions);
-    let mut verdict = run.close();
-    role_faults::count(fault_log, plan, &mut verdict.tally);
-    for gap in final_gaps.values() {
-        count_final_gap(gap, &mut verdict.tally);
-    }
-    if !sites.passed.is_empty() {
-        let topology = plan.cluster.layout().topology;
-        RoleSite::count(&sites.passed, &topology, &mut verdict.tally);
-        if plan.cluster.is_long_probe {
-            RoleSite::time(&sites.passed, &topology, &mut verdict.tally);
-            verdict.tally.add_many(Topic::Event, RECORDED_US, sites.recorded_until_us(end_us));
-        }
-    }
-    outcomes::count_operations(plan, &verdict.history, &errors, &mut verdict.tally);
-
-    explanations::explain_liveness(&mut verdict, &errors, checks);
-    explanations::explain_failed_restart(&mut verdict, &failed_restarts);
-    explanations::blame_limit(&mut verdict, reached_limit);
-    if keep_text {
-        explanations::annotate_errors(&mut verdict, errors);
-        if verdict.violation.is_none() {
-            omissions::annotate(plan, omitted, &mut verdict);
-        }
-    }
-    verdict
 }
