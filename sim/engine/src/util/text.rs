@@ -200,7 +200,7 @@ pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a s
 /// The maximum number of characters that [`truncated`] keeps.
 const MAX_CHARS: usize = 160;
 
-/// Cuts a long text to [`MAX_CHARS`] characters and an ellipsis.
+/// Cuts a long text to `MAX_CHARS` characters and an ellipsis.
 pub fn truncated(text: String) -> String {
     truncated_to(text, MAX_CHARS)
 }
