@@ -90,8 +90,8 @@ pub(super) enum Command {
     Flaky(Box<Flaky>),
     /// Run one command on a simulated node, in a copy of the current directory or in an image.
     ///
-    /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or exceeds a limit, and with 2 if
-    /// it cannot start. `cargo test` and `go test` build once on this machine, and only their test programs are simulated.
+    /// Passes on its input, its outputs and its exit code. Exits with 124 if it waits forever or times out, and with 2 if it has
+    /// no verdict. `cargo test` and `go test` build once on this machine, and only their test programs are simulated.
     Exec(Exec),
     /// Check a recorded history: our JSON lines, or Jepsen's EDN, JSON, history.txt or log.
     Check(Check),

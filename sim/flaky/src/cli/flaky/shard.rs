@@ -8,7 +8,7 @@ use std::{
 };
 
 use harness::low_level::{
-    shard::{Shard, ShardError, build_id, read_file, write_file},
+    shard::{MAX_FILE_BYTES, Shard, ShardError, build_id, write_file},
     text::{excerpt, one_line},
 };
 use serde::{Deserialize, Serialize};
@@ -97,8 +97,8 @@ impl ShardFile {
     }
 
     fn read(path: &Path) -> Result<Self, String> {
-        let bytes = read_file(path).map_err(describe)?;
-        Self::decode(path, &String::from_utf8_lossy(&bytes)).map_err(describe)
+        let text = file::read(path, MAX_FILE_BYTES >> 20)?;
+        Self::decode(path, &text).map_err(describe)
     }
 
     fn decode(path: &Path, text: &str) -> Result<Self, ShardError> {

@@ -115,6 +115,7 @@ fn shards_merge_on_another_machine() {
     merger.run(repetition(&screen)).exits_with(1);
 
     merger.write(KNOWN, "./test.sh");
+    merger.write("2.json", format!("\u{feff}{}\r\n", merger.read("2.json")));
     merger.run("merge 1.json 2.json").assert_passes_with("1 known");
 }
 
