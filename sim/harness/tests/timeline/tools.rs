@@ -32,7 +32,7 @@ pub(crate) fn installed() -> Option<&'static Path> {
         // A script that was renamed must not linger.
         let _ = fs::remove_dir_all(directory.join("page"));
         copy_scripts("tests/timeline", &directory);
-        copy_scripts("src/story/timeline", &directory.join("page"));
+        copy_scripts("../engine/src/story/timeline", &directory.join("page"));
         let report =
             |error: &String| skip(&format!("npm cannot install the report's tools: {error}"));
         install(&directory).inspect_err(report).ok().map(|()| directory)
