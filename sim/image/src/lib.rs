@@ -3,15 +3,15 @@
 //! They come from the [`host`], as copies of its executables and directories, or from a container *image*. An image is
 //! imported into a *store* once, and each node gets its *root* from there.
 //!
-//! No layer is ever extracted by name. [`layer`] merges the entries into an [`index`], and stores each file's contents under a
+//! No layer is ever extracted by name. `layer` merges the entries into an `index`, and stores each file's contents under a
 //! number. So no entry can reach outside the cache, and an owner needs no privilege.
 //!
 //! | Module | Step |
 //! | --- | --- |
-//! | [`source`], [`tools`] | Find the archive for a path or a name |
-//! | [`archive`], [`config`] | Read its manifest and its configuration |
-//! | [`import`], [`layer`], [`store`] | Check and merge its layers, once for each digest |
-//! | [`root`], [`container`] | Add a node's mounts and its user |
+//! | `source`, `tools` | Find the archive for a path or a name |
+//! | `archive`, `config` | Read its manifest and its configuration |
+//! | `import`, `layer`, `store` | Check and merge its layers, once for each digest |
+//! | `root`, `container` | Add a node's mounts and its user |
 
 #![allow(missing_docs, reason = "only the crates of `programs` use these items")]
 

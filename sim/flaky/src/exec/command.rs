@@ -138,7 +138,7 @@ impl Command {
     }
 
     /// Sets the day on which its clock starts, at a time that the seed draws. A seed repeats its run only on the same date, which
-    /// each [`Output`] has.
+    /// each [`Output`](super::Output) has.
     ///
     /// Default: the date in `ORRERY_SIM_DATE`, or else [tomorrow](Date::tomorrow).
     pub fn date(mut self, date: Date) -> Self {

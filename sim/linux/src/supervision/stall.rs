@@ -49,7 +49,7 @@ pub enum Place {
 pub enum Occurrence {
     /// This one, counted from one.
     Nth(u64),
-    /// Each of the first [`MAX_REPETITIONS`].
+    /// Each of the first `MAX_REPETITIONS`.
     Every,
 }
 

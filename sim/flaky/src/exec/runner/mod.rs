@@ -1,10 +1,10 @@
 //! The test runners that are known by their commands.
 //!
-//! A runner is one implementation of [`Runner`], in one module of this list, and one row of the [`registry`]. `docs/design/recipes.md` has the steps.
+//! A runner is one implementation of `Runner`, in one module of this list, and one row of the `registry`. `docs/design/recipes.md` has the steps.
 //!
 //! | Runner | Runs |
 //! | --- | --- |
-//! | [`cargo`], [`go`], [`nextest`] | Once on the host, where it builds the test programs and hands each to our [`hook`] |
+//! | `cargo`, `go`, `nextest` | Once on the host, where it builds the test programs and hands each to our `hook` |
 //! | Any other, and each in an image | In each run, with its tests |
 
 mod cargo;
